@@ -33,4 +33,6 @@ bin_PROGRAMS += rollcall-agent
 rollcall_agent_SOURCES = src/agent/io/agent.c
 rollcall_agent_LDADD = libcontainer_io.a libcontainer.a \
 	libagent_io.a libagent.a libservicefile_watch.a libhealth_io.a libhealth_proto.a libhealth.a \
-	libnet.a libsys.a $(rollcall_LDADD) $(CURL_LIBS) $(NGHTTP2_LIBS) $(PROTOBUF_C_LIBS) $(CARES_LIBS) $(EV_LIBS)
+	libnet.a libsys.a $(CLIENT_LIBS) libservicefile.a libaccess.a libregistry.a libspec.a libdns.a \
+	libbase_io.a libbase.a $(LDNS_LIBS) $(JANSSON_LIBS) \
+	$(CURL_LIBS) $(NGHTTP2_LIBS) $(PROTOBUF_C_LIBS) $(CARES_LIBS) $(EV_LIBS)

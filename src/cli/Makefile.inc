@@ -121,6 +121,6 @@ embedded/snippet_files.c: src/base/embed $(snippet_files)
 
 bin_PROGRAMS += rollcall
 rollcall_SOURCES = src/cli/main.c
-CLI_LIBS = libcli.a libclient.a libnet_tls.a libconfig_io.a libconfig.a $(OPENSSL_LIBS) $(INIH_LIBS)
+CLI_LIBS = libcli.a $(CLIENT_LIBS)
 rollcall_LDADD = $(CLI_LIBS) libservicefile.a libaccess.a libregistry.a libspec.a libdns.a libbase_io.a libbase.a \
 	$(LDNS_LIBS) $(JANSSON_LIBS)

@@ -3,6 +3,9 @@
 
 #include <string.h>
 
+#include "base/text/number.h"
+#include "cli/json.h"
+#include "client/cmdline/screen.h"
 #include "model/spec/spec.h"
 
 /* Returns true for a valid check that decides health rather than a tag. The server reports an invalid check later. */
@@ -74,6 +77,37 @@ int registration_set_endpoint(const struct cli *cli, struct registration *r, con
     if (address != NULL && strchr(address, '/') != NULL)
         return cli_usage(cli, "invalid address \"%s\": expected ADDRESS:PORT, such as 10.0.0.5:8080", address);
     return cli_usage(cli, "missing port: expected a number, as in 10.0.0.5:8080 or [2001:db8::5]:8080");
+}
+
+void registration_describe(const struct registration *r, const struct reply *reply, bool is_json, enum registered_as as,
+                           struct buf *out)
+{
+    const char *id = reply_text(&reply->items[0], "");
+    long long lease_s = reply->items[1].number;
+    if (is_json) {
+        struct json j = json_line(out);
+        if (as != REGISTERED_ONCE)
+            json_text(&j, "event", "registered");
+        json_text(&j, "service", r->service);
+        json_text(&j, "id", id);
+        json_int(&j, "lease_s", lease_s);
+        json_int(&j, "revision", reply->items[2].number);
+        json_line_end(&j);
+        return;
+    }
+    buf_puts(out, as == REGISTERED_AGAIN ? "registered again: " : "registered ");
+    screen_text(out, r->service);
+    buf_putc(out, ' ');
+    screen_text(out, id);
+    if (lease_s > 0)
+        buf_printf(out, ", lease %llds\n", lease_s);
+    else
+        buf_puts(out, ", permanent\n");
+}
+
+uint32_t registration_renew_timeout_s(const struct registration *r)
+{
+    return (uint32_t)number_or(r->renew_timeout, UINT32_MAX, 0);
 }
 
 void registration_warn_if_hidden(const struct registration *r)

@@ -41,6 +41,12 @@ void registration_set_service(struct registration *r, char *name);
  * address; either may be NULL. Both may then point into `r`. Prints an error and returns CLI_USAGE if the port is
  * missing or a part is given twice. */
 int registration_set_endpoint(const struct cli *cli, struct registration *r, const char *address, const char *port);
+enum registered_as { REGISTERED_ONCE, REGISTERED_FIRST, REGISTERED_AGAIN }; /* The last two are events of --keep. */
+/* Appends a line about the reply to REGISTER, which must be a list of at least three items. */
+void registration_describe(const struct registration *r, const struct reply *reply, bool is_json, enum registered_as as,
+                           struct buf *out);
+/* Returns the RENEW_TIMEOUT, or 0 if there is none or the server will reject it. */
+uint32_t registration_renew_timeout_s(const struct registration *r);
 /* Warns if the registered service cannot be served in DNS. */
 void registration_warn_if_hidden(const struct registration *r);
 /* Adds the default RENEW_TIMEOUT for a client that keeps renewing, unless the registration has its own or a health

@@ -11,6 +11,10 @@ libclient_a_SOURCES = \
 	src/client/cmdline/screen.h \
 	src/client/cmdline/synonyms.c \
 	src/client/cmdline/synonyms.h \
+	src/client/lease.c \
+	src/client/lease.h \
+	src/client/lease_client.c \
+	src/client/lease_client.h \
 	src/client/own_address.c \
 	src/client/own_address.h \
 	src/client/reply.c \
@@ -21,3 +25,5 @@ libclient_a_SOURCES = \
 	src/client/settings.h \
 	src/client/spec_request.c \
 	src/client/spec_request.h
+
+CLIENT_LIBS = libclient.a libnet_tls.a libconfig_io.a libconfig.a $(OPENSSL_LIBS) $(INIH_LIBS)

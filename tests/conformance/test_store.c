@@ -155,7 +155,7 @@ static int count_record(const struct store_record *rec, void *arg)
         assert_true(rec->spec == NULL && rec->hold_ms == 0);
         assert_string_equal(rec->id, "id-3");
         c->saved_state = (enum instance_state)rec->state;
-        c->draining += rec->is_draining;
+        c->draining += rec->drains;
         c->n_saved_states++;
         return 0;
     }
@@ -173,7 +173,7 @@ static int count_record(const struct store_record *rec, void *arg)
     c->has[n] = true;
     c->state[n] = (enum instance_state)rec->state;
     c->n++;
-    c->draining += rec->is_draining;
+    c->draining += rec->drains;
     spec_unref(expected);
     return 0;
 }
@@ -261,7 +261,7 @@ static void instances_survive_reopen(void **state)
                                                  .service = "Web_1",
                                                  .id = "id-1",
                                                  .state = STATE_DRAINING,
-                                                 .is_draining = true}),
+                                                 .drains = DRAIN_PLAIN}),
                      0);
     await_completions(f);
     reopen(f, &c);
@@ -311,7 +311,7 @@ static void saved_health_states_survive_reopen(void **state)
     put(f, 1, STATE_PASSING);
     assert_int_equal(submit(f, save), 0);
     save.state = STATE_DRAINING;
-    save.is_draining = true;
+    save.drains = DRAIN_PLAIN;
     save.service = "web-1"; /* Normalizes to the same service name as "Web_1". */
     assert_int_equal(submit(f, save), 0);
     save.service = "Web_1";

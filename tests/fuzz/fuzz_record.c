@@ -14,7 +14,7 @@ static void check_round_trip(struct record_reader *reader, const char *path, con
                                 .id = r->spec->id,
                                 .spec = r->spec,
                                 .state = r->state,
-                                .is_draining = r->is_draining,
+                                .drains = r->drains,
                                 .has_passed = r->has_passed};
     struct record reparsed;
     struct buf value;
@@ -24,7 +24,7 @@ static void check_round_trip(struct record_reader *reader, const char *path, con
     struct record first = *r; /* The next record_read invalidates the strings in this record. */
     int rc = record_read(reader, path, (const char *)value.data, value.len, &reparsed, NULL);
     must(rc == 0 && spec_equal(reparsed.spec, first.spec) && reparsed.state == first.state &&
-         reparsed.is_draining == first.is_draining && reparsed.has_passed == first.has_passed);
+         reparsed.drains == first.drains && reparsed.has_passed == first.has_passed);
     spec_unref(reparsed.spec);
     buf_fini(&value);
 }

@@ -193,7 +193,7 @@ static void describe_record(const struct store_record *r, struct buf *out)
         buf_printf(out, ", %s", change_kind_name(r->reason));
     if (r->health_reason != NULL)
         buf_printf(out, ", because %s", r->health_reason);
-    if (r->is_draining)
+    if (r->drains)
         buf_puts(out, ", draining");
     if (r->has_passed)
         buf_puts(out, ", has passed");

@@ -165,7 +165,7 @@ static void commit(struct pending *p)
         row.spec = m->specs[p->id][op->spec->port - 1];
         row.owner = op->owner != NULL ? (unsigned)(op->owner - m->nodes[p->node].others) : p->node;
         row.state = op->state;
-        row.is_draining = op->is_draining;
+        row.drains = op->drains;
         row.has_passed = op->has_passed;
     } else if (op->hold_ms != 0) {
         row.blocked_until_ms = m->now_ms + op->hold_ms;
@@ -196,7 +196,7 @@ static void replicate_row(struct node *n, unsigned id, const struct row *row)
                                      .id = ids[id],
                                      .spec = row->spec,
                                      .state = row->state,
-                                     .is_draining = row->is_draining,
+                                     .drains = row->drains,
                                      .has_passed = row->has_passed,
                                      .hold_ms = row->blocked_until_ms != 0 ? remaining_ms : 0,
                                      .revision = row->revision,

@@ -22,7 +22,8 @@ struct row {
     unsigned owner;
     uint64_t blocked_until_ms; /* End of the re-registration block stored for this id, or 0 if there is none. */
     uint8_t state, reason;
-    bool is_draining, has_passed;
+    uint8_t drains; /* enum drain */
+    bool has_passed;
 };
 
 struct logged_write { /* One committed write. */

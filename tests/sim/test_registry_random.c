@@ -224,7 +224,7 @@ static bool counts_as_failed(const struct instance *i)
 {
     const struct model_instance *c = find_instance(i->service->name, i->spec->id);
     bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_HELD || i->state == STATE_LOST;
-    return c->has_passed && has_failed && !i->is_draining;
+    return c->has_passed && has_failed && i->drains == 0;
 }
 
 static void check_protection(const struct service *s, uint64_t n_failed)
@@ -335,7 +335,9 @@ static void send_request(void)
     } else if (ev.type == EVENT_DEREGISTER) {
         ev.u.deregister.hold_ms = rng_below(&m->rng, 3) == 0 ? 1500 : 0;
     } else if (ev.type == EVENT_DRAIN) {
-        ev.u.drain.off = rng_below(&m->rng, 2) == 0;
+        uint32_t kind = rng_below(&m->rng, 4);
+        ev.u.drain.off = kind < 2;
+        ev.u.drain.is_stopping = kind == 2;
     } else if (ev.type == EVENT_REPORT) {
         ev.u.report.status = (enum check_status)(1 + rng_below(&m->rng, 3));
         ev.u.report.note = "a note";

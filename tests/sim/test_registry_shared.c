@@ -128,8 +128,10 @@ static void request(struct node *n)
         ev.u.reg.spec = m->specs[id][rng_below(&m->rng, VARIANTS)];
     else if (ev.type == EVENT_DEREGISTER)
         ev.u.deregister.hold_ms = chance(3) ? 1000 : 0;
+    else if (ev.type == EVENT_DRAIN && chance(2))
+        ev.u.drain.off = true;
     else if (ev.type == EVENT_DRAIN)
-        ev.u.drain.off = chance(2);
+        ev.u.drain.is_stopping = chance(2);
     else if (ev.type == EVENT_REPORT)
         ev.u.report.status = (enum check_status)(1 + rng_below(&m->rng, 3));
     step(n, &ev);
@@ -171,7 +173,7 @@ static void check_matches_store(const struct node *n)
         if (i == NULL)
             continue;
         const struct owner *owner = &m->nodes[row->owner] != n ? &n->others[row->owner] : NULL;
-        expect(spec_equal(i->spec, row->spec) && i->state == row->state && i->is_draining == row->is_draining);
+        expect(spec_equal(i->spec, row->spec) && i->state == row->state && i->drains == row->drains);
         expect(i->revision == row->revision && i->owner == owner && i->has_passed == row->has_passed);
         owned[row->owner]++;
     }

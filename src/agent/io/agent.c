@@ -193,8 +193,12 @@ static void raise_file_limit(void)
 
 static int serve(struct agent *a)
 {
-    const struct uplink_options o = {
-        .loop = a->loop, .cli = &a->cli, .address = a->options.address, .on_facts = on_facts, .arg = a};
+    const struct uplink_options o = {.loop = a->loop,
+                                     .settings = &a->cli.settings,
+                                     .client_options = &a->cli.client,
+                                     .address = a->options.address,
+                                     .on_facts = on_facts,
+                                     .arg = a};
     struct err e;
     raise_file_limit();
     log_unblock_stderr();

@@ -1,8 +1,6 @@
-/* The thread connects, updates the facts, waits for a manifest that is based on them, and runs rounds of requests: one
- * for each new manifest, and a renewal at fixed intervals.
- *
- * After any failure it closes the connection and tries the next server, with backoff. Each new connection reads
- * client.conf, the token and the CA again, so all can be replaced. */
+/* The thread connects, updates the facts, waits for a manifest that is based on them, and syncs the lease client: for
+ * each new manifest, and whenever a renewal or a retry is due. Each new connection reads client.conf, the token and the
+ * CA again, so all can be replaced. */
 #include "agent/io/uplink.h"
 
 #include <errno.h>
@@ -15,12 +13,11 @@
 
 #include "agent/io/leases.h"
 #include "base/clock.h"
-#include "base/io/backoff.h"
 #include "base/log.h"
+#include "base/xalloc.h"
 #include "platform/sys/thread.h"
 
-#define SHARED_POLL_MS   200  /* how often to ask whether the server still loads the files that are left to it */
-#define LEAVE_TIMEOUT_MS 1000 /* If deregistration times out, the leases are left to expire. */
+#define SHARED_POLL_MS 200 /* how often to ask whether the server still loads the files that are left to it */
 
 /* What the event loop has for the thread. */
 struct uplink_inbox {
@@ -43,16 +40,14 @@ struct uplink {
 
     /* The remaining members belong to the thread. */
     struct uplink_inbox taken;
-    struct client_options client_options; /* a copy, so that the timeout can be shortened */
-    struct client client;
     struct leases leases;
+    struct lease_client *server; /* that of `leases` */
     struct agent_facts facts;
-    struct backoff backoff;
-    struct timespec token_changed;            /* the ctime of the token file when the connection was opened */
-    uint64_t connect_ms, renewal_ms, poll_ms; /* when each is due */
-    bool has_news;                            /* No round has run since the manifest arrived. */
-    bool is_working;                          /* The last round succeeded. */
-    char reason[ERR_TEXT_MAX];                /* the last failure that was logged */
+    struct timespec token_changed; /* the ctime of the token file when the connection was opened */
+    uint64_t poll_ms;              /* when to update the facts */
+    bool has_news;                 /* No round has run since the manifest arrived. */
+    bool is_working;               /* The last round succeeded. */
+    char reason[ERR_TEXT_MAX];     /* the last failure that was logged */
 };
 
 /* ── the thread ── */
@@ -91,7 +86,7 @@ static bool has_current_manifest(const struct uplink *u)
 static struct timespec token_change_time(const struct uplink *u)
 {
     struct stat st;
-    if (u->client_options.password_file == NULL || stat(u->client_options.password_file, &st) != 0)
+    if (u->server->options.password_file == NULL || stat(u->server->options.password_file, &st) != 0)
         return (struct timespec){0};
     return st.st_ctim;
 }
@@ -102,146 +97,132 @@ static bool has_new_token(const struct uplink *u)
     return changed.tv_sec != u->token_changed.tv_sec || changed.tv_nsec != u->token_changed.tv_nsec;
 }
 
-/* Logs a failure unless it continues, and returns the time for the next attempt, which is early enough for the leases.
- * A failure counts as the same if its text differs only from the first quoted name on. */
-static uint64_t note_failure(struct uplink *u, const struct err *e)
+/* Logs a failure unless it continues, and schedules the next attempt. A failure counts as the same if its text differs
+ * only from the first quoted name on. */
+static void note_failure(struct uplink *u, const struct err *e)
 {
     size_t len = strcspn(e->text, "\"");
     if (u->reason[0] == '\0' || strncmp(u->reason, e->text, len) != 0)
         log_event(LOG_LEVEL_WARN, "server_failed", "reason", e->text, "impact", "the agent keeps trying", NULL);
     strcpy(u->reason, e->text);
     u->is_working = false;
-    uint64_t longest_ms = u->taken.shares_files ? SHARED_POLL_MS : u->leases.renew_ms;
-    return clock_mono_ms() + clock_earlier(backoff_next_ms(&u->backoff), longest_ms);
+    lease_client_back_off(u->server);
+    if (u->taken.shares_files)
+        u->server->due_ms = clock_earlier(u->server->due_ms, clock_mono_ms() + SHARED_POLL_MS);
 }
 
 static void note_success(struct uplink *u)
 {
     char address[CLIENT_ADDRESS_MAX];
-    client_server_address(&u->client, address);
+    client_server_address(&u->server->client, address);
     if (!u->is_working)
         log_event(LOG_LEVEL_INFO, "connected", "server", address, "address", u->facts.own.text, NULL);
     u->is_working = true;
     u->reason[0] = '\0';
-    u->backoff.ms = 0;
+}
+
+static void reconnect_at(struct uplink *u, uint64_t at_ms)
+{
+    client_close(&u->server->client);
+    u->server->due_ms = at_ms;
 }
 
 static int open_connection(struct uplink *u, struct err *e)
 {
-    client_settings_reload(&u->options.cli->settings, &u->options.cli->client);
-    u->client_options = u->options.cli->client;
-    u->client_options.interrupt_fd = u->stop_fd;
-    if (client_server_count(&u->client) > 1) /* A node that hangs must leave time for the next. */
-        u->client_options.timeout_ms = (uint32_t)clock_earlier(u->client_options.timeout_ms, u->leases.renew_ms);
+    lease_client_reload(u->server);
     u->token_changed = token_change_time(u);
-    facts_set_token_file(&u->facts, &u->client_options);
+    facts_set_token_file(&u->facts, &u->server->options);
     bool may_run_scripts = u->facts_version > 0;
     if (may_run_scripts) /* They must be kept from a new token even if no server responds. */
         publish_facts(u);
-    int rc = client_open(&u->client, e);
+    int rc = lease_client_open(u->server, e);
     if (rc != 0)
         return rc;
-    leases_reconnected(&u->leases);
-    u->renewal_ms = 0;
-    return facts_update(&u->facts, u->options.address, &u->client, e);
+    return facts_update(&u->facts, u->options.address, &u->server->client, e);
 }
 
 /* Asks a server on this host for the facts that it decides. For another server, only notices a lost address. */
 static int poll_facts(struct uplink *u, struct err *e)
 {
     if (u->facts.own.is_server_local || u->taken.shares_files)
-        return facts_update(&u->facts, u->options.address, &u->client, e);
+        return facts_update(&u->facts, u->options.address, &u->server->client, e);
     if (u->options.address != NULL)
         return 0;
-    return own_address_update(&u->facts.own, &u->client, true, e);
+    return own_address_update(&u->facts.own, &u->server->client, true, e);
 }
 
-static int run_round(struct uplink *u, bool is_renewal, struct err *e)
+static int sync_leases(struct uplink *u, bool is_renewal, struct err *e)
 {
-    uint64_t started_ms = clock_mono_ms();
     u->has_news = false;
-    int rc = leases_round(&u->leases, &u->client, is_renewal, e);
+    int rc = lease_client_sync(u->server, e);
     if (rc != 0)
         return rc;
     if (is_renewal)
-        u->renewal_ms = started_ms + u->leases.renew_ms;
-    else /* A new lease may be shorter than the others. */
-        u->renewal_ms = clock_earlier(u->renewal_ms, started_ms + u->leases.renew_ms);
-    if (u->leases.must_retry)
-        u->renewal_ms = clock_earlier(u->renewal_ms, note_failure(u, e));
-    else if (is_renewal)
         note_success(u);
-    if (u->leases.has_refusal && has_new_token(u)) /* The new token may have the missing right. */
-        client_close(&u->client);
+    if (u->server->has_refusal && has_new_token(u)) /* The new token may have the missing right. */
+        reconnect_at(u, 0);
     return 0;
 }
 
-/* Does what is due. Returns 0, or an error after which the next server should be tried. */
+/* Does what is due. Returns 0, or an error after which to back off. */
 static int step(struct uplink *u, struct err *e)
 {
+    struct client *c = &u->server->client;
     uint64_t now_ms = clock_mono_ms();
-    bool is_connected = u->client.fd >= 0;
-    if (!is_connected && now_ms < u->connect_ms)
+    bool is_connected = c->fd >= 0;
+    if (!is_connected && now_ms < u->server->due_ms)
         return 0;
     int rc = 0;
     if (!is_connected || now_ms >= u->poll_ms) {
         rc = is_connected ? poll_facts(u, e) : open_connection(u, e);
         u->poll_ms = now_ms + (u->taken.shares_files ? SHARED_POLL_MS : LEASES_RENEW_MS);
     }
-    if (rc != 0)
+    if (rc != 0) {
+        if (c->fd >= 0)
+            client_failover(c);
         return rc;
+    }
     publish_facts(u);
-    bool is_renewal = now_ms >= u->renewal_ms;
+    bool is_renewal = clock_mono_ms() >= u->server->due_ms;
     if (!has_current_manifest(u) || (!is_renewal && !u->has_news))
         return 0;
-    return run_round(u, is_renewal, e);
+    return sync_leases(u, is_renewal, e);
 }
 
 /* Sleeps until something is due, the event loop has news, or the server closes the connection. */
 static void wait_for_work(struct uplink *u)
 {
-    struct pollfd fds[] = {{.fd = u->wake_fd, .events = POLLIN}, {.fd = u->client.fd, .events = POLLIN}};
+    struct pollfd fds[] = {{.fd = u->wake_fd, .events = POLLIN}, {.fd = u->server->client.fd, .events = POLLIN}};
     uint64_t now_ms = clock_mono_ms();
     if (u->taken.shares_files)
         u->poll_ms = clock_earlier(u->poll_ms, now_ms + SHARED_POLL_MS);
     uint64_t due_ms = u->poll_ms;
-    if (u->client.fd < 0)
-        due_ms = u->connect_ms;
+    if (u->server->client.fd < 0)
+        due_ms = u->server->due_ms;
     else if (has_current_manifest(u))
-        due_ms = clock_earlier(due_ms, u->renewal_ms);
+        due_ms = clock_earlier(due_ms, u->server->due_ms);
     bool is_flushed = log_flush();
     if (!is_flushed)
         due_ms = clock_earlier(due_ms, now_ms + LOG_RETRY_MS);
     (void)poll(fds, 2, due_ms > now_ms ? (int)(due_ms - now_ms) : 0);
-    if (fds[1].revents == 0)
-        return;
-    client_close(&u->client); /* The server sends nothing unasked, except before it closes. */
-    u->connect_ms = clock_mono_ms() + BACKOFF_MIN_MS / 2;
+    if (fds[1].revents != 0) /* The server sends nothing unasked, except before it closes. */
+        reconnect_at(u, clock_mono_ms() + BACKOFF_MIN_MS / 2);
 }
 
-/* Deregisters everything, on the open connection or else on one new connection to each server. */
+/* Deregisters everything. */
 static void leave(struct uplink *u)
 {
     struct err e = {.code = 0};
-    struct manifest *empty = calloc(1, sizeof(*empty));
-    if (empty == NULL || u->leases.manifest == NULL) {
-        free(empty);
+    if (u->leases.manifest == NULL)
         return;
-    }
+    struct manifest *empty = xcalloc(1, sizeof(*empty));
     strcpy(empty->suffix, u->leases.manifest->suffix);
     empty->is_complete = true;
     leases_set_manifest(&u->leases, empty);
-    u->client_options.interrupt_fd = -1;
-    u->client_options.timeout_ms = LEAVE_TIMEOUT_MS;
-    for (size_t attempt = 0; attempt <= client_server_count(&u->client); attempt++) {
-        if (u->client.fd < 0 && client_open(&u->client, &e) != 0)
-            break;
-        if (leases_round(&u->leases, &u->client, true, &e) == 0)
-            return;
-        if (u->client.fd >= 0)
-            client_failover(&u->client);
-    }
-    log_event(LOG_LEVEL_WARN, "server_failed", "reason", e.text, "impact", "the leases are left to expire", NULL);
+    u->server->options.interrupt_fd = -1;
+    u->server->options.timeout_ms = LEASE_EXIT_TIMEOUT_MS;
+    if (lease_client_sync_now(u->server, &e) != 0)
+        log_event(LOG_LEVEL_WARN, "server_failed", "reason", e.text, "impact", "the leases are left to expire", NULL);
 }
 
 static void *run_thread(void *self)
@@ -249,20 +230,14 @@ static void *run_thread(void *self)
     struct uplink *u = self;
     for (take_inbox(u); !u->taken.must_stop; take_inbox(u)) {
         struct err e = {.code = 0};
-        if (u->taken.must_reload) {
-            client_close(&u->client);
-            u->connect_ms = 0;
-        }
-        if (step(u, &e) != 0) {
-            if (u->client.fd >= 0)
-                client_failover(&u->client);
-            u->connect_ms = note_failure(u, &e);
-        }
+        if (u->taken.must_reload)
+            reconnect_at(u, 0);
+        if (step(u, &e) != 0)
+            note_failure(u, &e);
         wait_for_work(u);
     }
     if (u->taken.must_leave)
         leave(u);
-    client_close(&u->client);
     return NULL;
 }
 
@@ -313,23 +288,20 @@ static void uplink_free(struct uplink *u)
 
 int uplink_start(const struct uplink_options *o, struct uplink **out, struct err *e)
 {
-    struct uplink *u = calloc(1, sizeof(*u));
-    if (u == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    struct uplink *u = xcalloc(1, sizeof(*u));
     u->options = *o;
-    u->backoff = backoff_new();
-    client_init(&u->client, &u->client_options);
+    leases_init(&u->leases, o->settings, o->client_options);
+    u->server = &u->leases.client;
     pthread_mutex_init(&u->lock, NULL);
     ev_async_init(&u->facts_changed, on_facts_changed);
     u->facts_changed.data = u;
     ev_async_start(o->loop, &u->facts_changed);
     u->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     u->stop_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    u->server->options.interrupt_fd = u->stop_fd;
     int error;
     if (u->wake_fd < 0 || u->stop_fd < 0)
         error = errno;
-    else if (leases_init(&u->leases) != 0)
-        error = ENOMEM;
     else
         error = thread_start(&u->thread, NULL, run_thread, u);
     if (error != 0) {

@@ -12,20 +12,21 @@
 
 #include "agent/io/facts.h"
 #include "agent/manifest.h"
-#include "client/cmdline/cmdline.h"
+#include "client/settings.h"
 
 struct uplink;
 
 struct uplink_options {
     struct ev_loop *loop;
-    struct cli *cli;     /* Only the uplink may use it until uplink_stop returns. */
+    struct client_settings *settings; /* Only the uplink may use them until uplink_stop returns. */
+    const struct client_options *client_options;
     const char *address; /* borrowed; the host's address, or NULL to find it */
     /* Called after the first connection and whenever the facts change. Nothing is sent until the next uplink_submit. */
     void (*on_facts)(void *arg, const struct agent_facts *facts);
     void *arg;
 };
 
-/* Starts the thread. Returns 0, ERR_NOMEM or ERR_IO. */
+/* Starts the thread. Returns 0 or ERR_IO. */
 int uplink_start(const struct uplink_options *o, struct uplink **out, struct err *e) MUST_CHECK;
 /* Hands over a manifest. With `shares_files`, the agent leaves files to the server, which is then watched closely. */
 void uplink_submit(struct uplink *u, struct manifest *m, bool shares_files);

@@ -150,6 +150,8 @@ static void write_rare_fields(struct writer *w, const struct render_context *con
         writer_number(w, "override_weight", instance_weight(i));
         writer_number(w, "override_priority", instance_priority(i));
     }
+    if (i->drains == DRAIN_STOPPING)
+        writer_bool(w, "stopping", true);
     if (i->is_host_drained)
         writer_text(w, "host_drain", instance_drain_reason(i));
     if (instance_is_overdue(i))
@@ -202,7 +204,7 @@ static void write_instance_fields(struct writer *w, const struct render_context 
     writer_number(w, "port", i->spec->port);
     writer_text(w, "state", instance_state_name(i->state));
     write_membership(w, context, i);
-    writer_bool(w, "draining", i->is_draining);
+    writer_bool(w, "draining", i->drains != 0);
     writer_number(w, "state_remaining_ms", render_remaining_ms(context, instance_state_end_ms(i)));
     write_lease(w, context, i);
     writer_number(w, "registered_ms", elapsed_ms(context, i->registered_ms));

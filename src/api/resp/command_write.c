@@ -180,8 +180,8 @@ enum command_outcome command_renew(struct command_call *call)
     return COMMAND_EVENT;
 }
 
-/* DEREGISTER <service> <id> [HOLD duration | CRASHED]: prepares the event. HOLD blocks re-registration of the ID for
- * that time. CRASHED makes the removal a failure. */
+/* DEREGISTER <service> <id> [HOLD duration | CRASHED | STOPPING]: prepares the event. HOLD blocks re-registration of
+ * the ID for that time. CRASHED makes the removal a failure. STOPPING spares a successor's registration. */
 enum command_outcome command_deregister(struct command_call *call)
 {
     uint64_t hold_max_ms = call->server->options->lease_max_ms;
@@ -189,11 +189,13 @@ enum command_outcome command_deregister(struct command_call *call)
     char max_text[DURATION_TEXT_MAX];
 
     bool has_crashed = call->argc > 3 && command_is(&call->argv[3], "CRASHED");
-    if (has_crashed && call->argc > 4)
-        return command_fail(call, ERR_BADARG, "argument 4: CRASHED takes no value");
-    if (call->argc > 3 && !has_crashed) {
+    bool is_stopping = call->argc > 3 && command_is(&call->argv[3], "STOPPING");
+    bool has_flag = has_crashed || is_stopping;
+    if (has_flag && call->argc > 4)
+        return command_fail(call, ERR_BADARG, "argument 4: %s takes no value", has_crashed ? "CRASHED" : "STOPPING");
+    if (call->argc > 3 && !has_flag) {
         if (!command_is(&call->argv[3], "HOLD"))
-            return command_bad_arg(call, 3, "HOLD or CRASHED");
+            return command_bad_arg(call, 3, "HOLD, CRASHED or STOPPING");
         if (call->argc == 4)
             return command_fail(call, ERR_BADARG, "argument 3: HOLD requires a value: HOLD duration");
         int rc = duration_parse(call->argv[4].text, &hold_ms);
@@ -204,17 +206,21 @@ enum command_outcome command_deregister(struct command_call *call)
     init_event(call, EVENT_DEREGISTER);
     call->event.u.deregister.hold_ms = hold_ms;
     call->event.u.deregister.has_crashed = has_crashed;
+    call->event.u.deregister.is_stopping = is_stopping;
     return COMMAND_EVENT;
 }
 
-/* DRAIN <service> <id> [OFF]: prepares the event that takes an instance out of DNS responses or, with OFF, ends
- * that. */
+/* DRAIN <service> <id> [OFF | STOPPING]: prepares the event that takes an instance out of DNS responses or, with OFF,
+ * ends that. With STOPPING, the next REGISTER ends it too. */
 enum command_outcome command_drain(struct command_call *call)
 {
-    if (call->argc > 3 && !command_is(&call->argv[3], "OFF"))
-        return command_bad_arg(call, 3, "OFF");
+    bool is_off = call->argc > 3 && command_is(&call->argv[3], "OFF");
+    bool is_stopping = call->argc > 3 && command_is(&call->argv[3], "STOPPING");
+    if (call->argc > 3 && !is_off && !is_stopping)
+        return command_bad_arg(call, 3, "OFF or STOPPING");
     init_event(call, EVENT_DRAIN);
-    call->event.u.drain.off = call->argc > 3;
+    call->event.u.drain.off = is_off;
+    call->event.u.drain.is_stopping = is_stopping;
     return COMMAND_EVENT;
 }
 

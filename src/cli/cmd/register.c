@@ -4,9 +4,7 @@
 
 #include "base/buf.h"
 #include "cli/cmd/table.h"
-#include "cli/json.h"
 #include "cli/keepalive.h"
-#include "client/cmdline/screen.h"
 #include "cli/signals.h"
 
 enum { KEY_KEEP = REGISTRATION_KEYS };
@@ -30,11 +28,11 @@ static int keep_registered(struct cli *cli, struct registration *r, struct own_a
         status = keepalive_step(&k);
         if (status != CLI_OK)
             break;
-        int signo = signals_wait(k.next_ms);
+        int signo = signals_wait(k.client.due_ms);
         if (signals_is_stop(signo))
             break;
     }
-    int end_status = keepalive_end(&k);
+    int end_status = keepalive_end(&k, false);
     return status != CLI_OK ? status : end_status;
 }
 
@@ -43,7 +41,7 @@ static int register_once(struct cli *cli, const struct registration *r)
 {
     const char *argv[CLIENT_ARGS_MAX + 4];
     struct reply reply;
-    struct buf out;
+    struct buf out = {0};
     cli->retries = true;
     int status = cli_request(cli, argv, registration_argv(r, argv), REPLY_LIST, &reply);
     if (status == CLI_OK)
@@ -51,26 +49,7 @@ static int register_once(struct cli *cli, const struct registration *r)
     if (status != CLI_OK)
         return status;
     registration_warn_if_hidden(r);
-    const char *id = reply_text(&reply.items[0], "");
-    long long lease_s = reply.items[1].number;
-    buf_init(&out, 0);
-    if (cli->is_json) {
-        struct json j = json_line(&out);
-        json_text(&j, "service", r->service);
-        json_text(&j, "id", id);
-        json_int(&j, "lease_s", lease_s);
-        json_int(&j, "revision", reply.items[2].number);
-        json_line_end(&j);
-    } else {
-        buf_puts(&out, "registered ");
-        screen_text(&out, r->service);
-        buf_putc(&out, ' ');
-        screen_text(&out, id);
-        if (lease_s > 0)
-            buf_printf(&out, ", lease %llds\n", lease_s);
-        else
-            buf_puts(&out, ", permanent\n");
-    }
+    registration_describe(r, &reply, cli->is_json, REGISTERED_ONCE, &out);
     status = cli_print(&out);
     reply_fini(&reply);
     return status;

@@ -133,13 +133,11 @@ static bool is_port_open(const struct run *r)
 static void begin_stop(struct run *r, int signo)
 {
     uint64_t now_ms = clock_mono_ms();
-    uint64_t safe_ms;
     r->stop_signal = signo;
     r->stop_requested_ms = now_ms;
-    keepalive_drain(&r->keepalive, &safe_ms);
-    r->stop_at_ms = MIN(safe_ms, now_ms + r->drain_wait_ms);
+    keepalive_drain(&r->keepalive);
+    r->stop_at_ms = MIN(r->keepalive.safe_ms, now_ms + r->drain_wait_ms);
     r->stop_at_ms = MAX(r->stop_at_ms, now_ms);
-    r->keepalive.next_ms = UINT64_MAX; /* stop renewing and re-registering during shutdown */
 }
 
 /* Handles SIGTERM or SIGINT. The first one starts the drain. Another one during the drain ends it early, and one after
@@ -220,12 +218,10 @@ static int wait_for_port(struct run *r)
 static int supervise(struct run *r)
 {
     while (!r->child.has_exited) {
-        if (r->stop_signal == 0) {
-            int status = keepalive_step(&r->keepalive);
-            if (status != CLI_OK)
-                return status;
-        }
-        handle_signal(r, signals_wait(clock_earlier(r->keepalive.next_ms, r->stop_at_ms)));
+        int status = keepalive_step(&r->keepalive);
+        if (status != CLI_OK)
+            return status;
+        handle_signal(r, signals_wait(clock_earlier(r->keepalive.client.due_ms, r->stop_at_ms)));
         if (clock_mono_ms() >= r->stop_at_ms) {
             child_signal(&r->child, r->stop_signal);
             r->stop_at_ms = UINT64_MAX;
@@ -288,10 +284,10 @@ int cli_cmd_run(struct cli *cli, struct args *a)
     status = wait_for_port(&r);
     if (status == CLI_OK)
         status = supervise(&r);
-    r.keepalive.has_crashed = has_crashed(&r);
+    bool is_crash = has_crashed(&r);
     if (status != CLI_OK)
         status = terminate_child(&r, status);
-    (void)keepalive_end(&r.keepalive);
+    (void)keepalive_end(&r.keepalive, is_crash);
     /* A requested stop is a success. Supervisors would report the status 128 + SIGTERM as a failure. */
     bool is_stopped = r.stop_signal == SIGTERM && r.child.status == 128 + SIGTERM;
     if (status != CLI_OK || is_stopped)

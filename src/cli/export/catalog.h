@@ -19,7 +19,8 @@
 struct catalog_instance {
     struct instance_spec *spec; /* owned; excludes checks inherited from a [service NAME] section */
     enum instance_state state;
-    bool is_served; /* healthy, or served by protection mode */
+    bool is_served;   /* healthy, or served by protection mode */
+    bool is_stopping; /* drained only by its own client, until it is registered again */
     uint16_t srv_weight;
     /* Owned. For each of the spec's listed names, the flags of the records that the server gives the instance there.
      * Where the server does not say, as in version 1.0 or for a name that is not published, a served instance has

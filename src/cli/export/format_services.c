@@ -146,7 +146,7 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
         if (spec->more->checks[k].is_redacted)
             format_warn(f, "%s %s: check %zu is redacted; `rollcall backup` includes secrets", s->name, spec->id,
                         k + 1);
-    if (i->state == STATE_DRAINING)
+    if (i->state == STATE_DRAINING && !i->is_stopping)
         buf_puts(f->out, ", \"draining\": true");
     buf_putc(f->out, '}');
 }

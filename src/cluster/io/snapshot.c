@@ -151,7 +151,7 @@ static bool collect_service(struct local_snapshot *s)
 static bool collect_instance(struct local_snapshot *s, const struct instance *i)
 {
     struct sqlite_copy_row row = {
-        .service = s->service, .spec = i->spec, .state = instance_own_state(i), .is_draining = i->is_draining};
+        .service = s->service, .spec = i->spec, .state = instance_own_state(i), .drains = i->drains};
     /* Protection mode is not saved, so the failed instances that it serves are saved as passing. */
     if (instance_reason(i, (struct served_name){0}) == REASON_PROTECTED)
         row.state = STATE_PASSING;

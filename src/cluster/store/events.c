@@ -118,7 +118,7 @@ static int apply_instance(struct cluster_store *s, struct key *k, const struct r
         .spec = r->spec,
         .state = r->state,
         .health_reason = r->health_reason,
-        .is_draining = r->is_draining,
+        .drains = r->drains,
         .has_passed = r->has_passed,
         .reason = (uint8_t)txn->last.reason,
     };

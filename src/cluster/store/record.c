@@ -22,7 +22,7 @@ static const struct spec_limits limits = {
 struct record_header {
     const char *owner, *state, *reason, *service;
     struct spec_input in;
-    uint64_t lease_ms, is_draining, has_passed, blocked_until_ms;
+    uint64_t lease_ms, drains, has_passed, blocked_until_ms;
 };
 
 #define TEXT(member)   offsetof(struct record_header, member), false
@@ -30,7 +30,7 @@ struct record_header {
 
 static const struct record_field rows[] = {
     {"owner", TEXT(owner)},         {"state", TEXT(state)},
-    {"reason", TEXT(reason)},       {"draining", NUMBER(is_draining)},
+    {"reason", TEXT(reason)},       {"draining", NUMBER(drains)},
     {"passed", NUMBER(has_passed)}, {"check_tags", TEXT(in.check_tags)},
     {"service", TEXT(service)},     {"id", TEXT(in.id)},
     {"address", TEXT(in.address)},  {"port", TEXT(in.port)},
@@ -88,7 +88,7 @@ static void write_instance(const struct store_op *op, const char *owner, struct 
     struct record_header h = {
         .owner = owner,
         .state = instance_state_name(op->state),
-        .is_draining = op->is_draining,
+        .drains = op->drains,
         .has_passed = op->has_passed,
         .service = op->service,
         .in.id = op->id,
@@ -169,7 +169,7 @@ static int read_instance(struct record_reader *r, const struct record_header *h,
         return err_set(e, ERR_FORMAT, "address, port or lease_ms is missing or too large");
     if (!find_state(h->state, &out->state))
         return err_set(e, ERR_FORMAT, "unknown instance state \"%.16s\"", h->state);
-    out->is_draining = h->is_draining != 0;
+    out->drains = drains_from_stored(h->drains);
     out->has_passed = h->has_passed != 0;
     out->owner = h->owner;
     out->health_reason = h->reason;

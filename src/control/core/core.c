@@ -162,7 +162,7 @@ static void save_static_health(struct core *c, const struct effect *change)
         .id = i->spec->id,
         .spec = i->spec,
         .state = (uint8_t)(change->u.change.is_removed ? STATE_NONE : instance_own_state(i)),
-        .is_draining = i->is_draining,
+        .drains = i->drains,
         .revision = change->u.change.revision,
     };
     /* If this fails, the instance is in the `starting` state after a restart. */

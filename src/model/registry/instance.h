@@ -104,7 +104,8 @@ struct instance {
     uint64_t order : 48;              /* Registration sequence number, increasing along service->ordered. */
     enum instance_state state : 4;    /* STATE_NONE while not registered */
     enum instance_state overlaid : 4; /* The stored state under an overlay or a host drain, otherwise STATE_NONE. */
-    bool is_draining : 1, is_host_drained : 1, has_override : 1;
+    unsigned drains : 2;              /* enum drain */
+    bool is_host_drained : 1, has_override : 1;
     bool has_passed : 1;    /* Has been healthy since it was registered or last in STATE_STARTING. */
     bool is_failed : 1;     /* Was served until its checks failed or its lease expired. */
     bool is_unresolved : 1; /* Not served, because this node has no address for its host name. */
@@ -190,7 +191,7 @@ bool instance_has_failed_fast(const struct instance *i, uint64_t now_ms, enum fa
 /* Returns whether lease expiry leaves the instance in STATE_LOST, for protection mode, instead of removing it. */
 static inline bool instance_is_retained(const struct instance *i)
 {
-    bool is_drained = i->is_draining || i->is_host_drained;
+    bool is_drained = i->drains != 0 || i->is_host_drained;
     return i->service->policy.protect_threshold > 0 && i->has_passed && !is_drained;
 }
 /* Returns when the instance is removed unless renewed: lease expiry plus any retention, or UINT64_MAX for never. */

@@ -104,9 +104,11 @@ struct event {
         struct {
             uint64_t hold_ms;
             bool has_crashed;
+            bool is_stopping; /* Removes only an instance with DRAIN_STOPPING. */
         } deregister;
         struct {
-            bool off;
+            bool off;         /* Ends both kinds of drain. */
+            bool is_stopping; /* Starts DRAIN_STOPPING instead of DRAIN_PLAIN. */
         } drain;
         struct {
             enum check_status status;

@@ -57,7 +57,7 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
     entry_install(r, e, spec, checks, now_ms);
     e->is_unsaved = spec != rec->spec; /* The stored check tags were dropped. */
     spec_unref(spec);
-    e->pub.is_draining = rec->is_draining;
+    e->pub.drains = rec->drains;
     restore_health(r, e, rec);
     check_tags_resume(e);
     overdue_restore(e, (enum instance_state)rec->state);
@@ -108,7 +108,7 @@ int registry_restore_health(struct registry *r, const struct store_record *rec, 
     int rc = effects_reserve(out, START_EFFECTS, 0);
     if (rc != 0)
         return rc;
-    e->pub.is_draining = rec->is_draining;
+    e->pub.drains = rec->drains;
     restore_health(r, e, rec);
     if (is_recent(r, e->pub.spec, rec))
         check_tags_restore(e->pub.checks, rec->check_tags);

@@ -18,7 +18,7 @@ static int save_instance(const struct registry *r, const struct instance *i,
         .id = i->spec->id,
         .spec = i->spec,
         .state = (uint8_t)instance_own_state(i),
-        .is_draining = i->is_draining,
+        .drains = i->drains,
         .revision = r->revision,
     };
     return each(&op, arg);

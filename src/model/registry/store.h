@@ -56,10 +56,10 @@ static inline bool actor_token_is_named(const char *token)
 }
 
 enum store_op_kind {
-    STORE_PUT, /* Writes an instance's spec, state and draining flag. */
+    STORE_PUT, /* Writes an instance's spec, state and drains. */
     /* Deletes an instance. With hold_ms, a re-registration block remains until the next put or plain delete. */
     STORE_DELETE,
-    STORE_STATE,   /* Writes only the state, the draining flag and the check tags. */
+    STORE_STATE,   /* Writes only the state, the drains and the check tags. */
     STORE_HEALTH,  /* Saves the same for a static instance; STATE_NONE deletes them. */
     STORE_SETTING, /* Writes or deletes a setting. */
     /* The remaining operations exist only in a cluster and change no record. */
@@ -116,6 +116,19 @@ static inline bool nodes_may_use(const struct node_list *nodes, enum feature fea
     return nodes_feature_level(nodes) >= (uint32_t)feature;
 }
 
+/* Why an instance is drained. A member named `drains` holds a set of these bits, and the stores hold it as a number.
+ * Release 1.0 reads any number but 0 as DRAIN_PLAIN. */
+enum drain {
+    DRAIN_PLAIN = 1,    /* An operator wants that, until DRAIN OFF. */
+    DRAIN_STOPPING = 2, /* Its client is stopping it. The next REGISTER ends that too. */
+};
+
+/* Returns the drains for a stored number, which may have been edited by hand. */
+static inline uint8_t drains_from_stored(uint64_t number)
+{
+    return number <= (DRAIN_PLAIN | DRAIN_STOPPING) ? (uint8_t)number : DRAIN_PLAIN;
+}
+
 struct store_op {
     uint64_t ticket; /* Caller's ID, echoed in the result; 0 if the result is not needed. */
     enum store_op_kind kind;
@@ -123,8 +136,8 @@ struct store_op {
     const struct registry_setting *setting; /* For STORE_SETTING. The store copies it. */
     /* Set for STORE_PUT, STORE_STATE and STORE_HEALTH. The store takes a reference if it needs it after `submit`. */
     struct instance_spec *spec;
-    uint8_t state; /* enum instance_state */
-    bool is_draining;
+    uint8_t state;    /* enum instance_state */
+    uint8_t drains;   /* enum drain */
     uint64_t hold_ms; /* For STORE_DELETE: how long to block re-registration of the ID, or 0. */
     /* An expiry or health change, which is retried until it commits. Standalone, it applies even if the write fails. */
     bool is_forced;
@@ -158,7 +171,7 @@ struct store_record {
     bool is_saved_health;
     const char *check_tags; /* For saved health: see spec_check_tags. */
     uint8_t state;
-    bool is_draining;
+    uint8_t drains; /* enum drain */
     /* Remaining time (> 0) of a re-registration block. A store without a clock returns the original duration. A cluster
      * store returns 1 for a block that has expired but is still stored. */
     uint64_t hold_ms;

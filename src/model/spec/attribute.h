@@ -102,7 +102,7 @@ const char *attribute_text(const struct instance_spec *d, enum attribute_id id);
 /* Returns a number, or its default if it is not set. A flag is 0 or 1. */
 uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 
-/* Starts the SOURCE of an instance that the agent has drained. A later agent may end such a drain. */
+/* Starts the SOURCE of an instance that the agent has drained without DRAIN STOPPING. A later agent ends that drain. */
 #define SOURCE_STOPPING "stopping "
 /* Returns a SOURCE without that prefix, such as "container web1 on app1". The result points into `source`. */
 const char *attribute_source_origin(const char *source);

@@ -354,7 +354,7 @@ static void do_restore(struct registry_fixture *w, const struct words *a)
                                .id = a->at[2],
                                .spec = d,
                                .state = (uint8_t)script_state(script_option(a, "state", 0)),
-                               .is_draining = script_option(a, "draining", 0) != NULL,
+                               .drains = script_option(a, "draining", 0) != NULL,
                                .downtime_ms = downtime != NULL ? script_ms(downtime) : UINT64_MAX,
                                .hold_ms = hold != NULL ? script_ms(hold) : 0};
     int rc = registry_restore(w->registry, &rec, w->now_ms, &w->effects);
@@ -372,7 +372,7 @@ static void do_restore_health(struct registry_fixture *w, const struct words *a)
                                  .is_saved_health = true,
                                  .check_tags = tags != NULL ? tags : "",
                                  .state = (uint8_t)script_state(script_option(a, "state", 0)),
-                                 .is_draining = script_option(a, "draining", 0) != NULL,
+                                 .drains = script_option(a, "draining", 0) != NULL,
                                  .downtime_ms = script_ms(script_option(a, "away", 0))};
     int rc = registry_restore_health(w->registry, &saved, w->now_ms, &w->effects);
     if (rc != 0)
@@ -386,14 +386,17 @@ static void do_write(struct registry_fixture *w, const struct words *a)
     struct event ev = {.type = EVENT_RENEW, .request = ++w->next_request, .service = a->at[1], .id = a->at[2]};
     ev.actor = script_option(a, "by", 0);
     ev.is_proxied = strcmp(a->at[a->n - 1], "passed") == 0;
+    bool is_stopping = strcmp(a->at[a->n - 1], "stopping") == 0;
     must(a->n >= 3);
     if (strcmp(name, "deregister") == 0) {
         const char *hold = script_option(a, "hold", 0);
         ev.type = EVENT_DEREGISTER;
         ev.u.deregister.hold_ms = hold != NULL ? script_ms(hold) : 0;
+        ev.u.deregister.is_stopping = is_stopping;
     } else if (strcmp(name, "drain") == 0 || strcmp(name, "undrain") == 0) {
         ev.type = EVENT_DRAIN;
         ev.u.drain.off = name[0] == 'u';
+        ev.u.drain.is_stopping = is_stopping;
     } else if (strcmp(name, "report") == 0) {
         must(a->n >= 4);
         ev.type = EVENT_REPORT;
@@ -674,7 +677,7 @@ static void dump_instance(const struct instance *i, const char *file, struct buf
     char address[ADDRESS_TEXT_MAX];
     buf_printf(out, "             %s/%s %s:%u %s%s%s", i->service->name, i->spec->id, spec_address(i->spec, address),
                i->spec->port, instance_state_name(i->state),
-               i->is_draining && i->state != STATE_DRAINING ? " (draining)" : "",
+               i->drains && i->state != STATE_DRAINING ? " (draining)" : "",
                i->owner != NULL               ? " of "
                : i->deadline_ms == UINT64_MAX ? " permanent"
                                               : "");

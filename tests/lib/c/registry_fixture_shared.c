@@ -34,9 +34,8 @@ void script_print_shared_op(struct registry_fixture *w, const struct store_op *o
     if (op->kind == STORE_DELETE)
         buf_printf(&w->out, " %s", change_kind_name((enum change_kind)op->reason));
     must((op->spec != NULL) == (op->kind != STORE_DELETE));
-    buf_printf(&w->out, "%s%s%s%s, base %" PRIu64, op->is_draining ? " (draining)" : "",
-               op->has_passed ? ", passed" : "", op->owner != NULL ? ", of " : "",
-               op->owner != NULL ? op->owner->name : "", op->base);
+    buf_printf(&w->out, "%s%s%s%s, base %" PRIu64, op->drains ? " (draining)" : "", op->has_passed ? ", passed" : "",
+               op->owner != NULL ? ", of " : "", op->owner != NULL ? op->owner->name : "", op->base);
 }
 
 void script_complete_shared_op(struct registry_fixture *w, struct store_update *update)
@@ -93,7 +92,7 @@ static void do_replicate(struct registry_fixture *w, const struct words *a)
                                .id = a->at[2],
                                .spec = is_instance ? script_spec(w, a) : NULL,
                                .state = (uint8_t)script_state(script_option(a, "state", 0)),
-                               .is_draining = script_option(a, "draining", 0) != NULL,
+                               .drains = script_option(a, "draining", 0) != NULL,
                                .hold_ms = hold != NULL ? script_ms(hold) : 0,
                                .owner = find_owner(w, script_option(a, "owner", 0)),
                                .reason = (uint8_t)reason_of(script_option(a, "reason", 0)),

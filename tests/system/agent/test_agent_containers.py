@@ -287,6 +287,36 @@ def test_drain_ends_if_the_container_restarts_while_the_agent_is_down(host):
     host.wait_served(web)
 
 
+@pytest.mark.parametrize("is_agent_killed", [False, True])
+@pytest.mark.parametrize("when", ["before", "during"])
+def test_drain_of_an_operator_outlasts_that_of_the_agent(host, when, is_agent_killed):
+    def revision():
+        return host.listed(web)[0]["revision"]
+
+    web = host.engine.run("web", WEB, stop_timeout=600 if is_agent_killed else 0)
+    host.start_agent()
+    host.wait_served(web)
+    id = host.listed(web)[0]["id"]
+    if when == "before":
+        host.server.cli("drain", "web", id)
+    before = revision()
+    web.kill(signal.SIGTERM)  # The container survives it.
+    wait_until(lambda: revision() > before and host.listed(web)[0]["draining"], what="the agent has drained")
+    if when == "during":
+        host.server.cli("drain", "web", id)
+    before = revision()
+    if is_agent_killed:
+        host.agent.kill()
+        web.exit()
+        web.start()
+        host.start_agent()
+    wait_until(lambda: revision() > before, what="the agent has ended its own drain")
+    host.catch_up()
+    assert host.served() == []
+    host.server.cli("drain", "--off", "web", id)
+    host.wait_served(web)
+
+
 @every_flavor
 def test_listing_repairs_lost_events(host):
     gone, sick, paused = [host.engine.run(f"web{i}", WEB, health="healthy") for i in range(3)]
@@ -553,3 +583,24 @@ def test_random_events_converge(server, start_agent, flavor):
         host.wait_served(*[c for c in running if c.health in (None, "healthy")])
         live = {c.id[:12] for c in engine.containers.values() if c.status in ("running", "paused")}
         wait_until(lambda: {c.id[:12] for c in running} <= {i["id"][:12] for i in listed(s, "web")} <= live)
+
+
+@pytest.mark.parametrize("old_part", ["server", "first agent", "second agent", "both agents"])
+def test_own_drain_ends_with_release_1_0(server, start_agent, old_release, old_part):
+    def programs(*parts):
+        return old_release if old_part in parts else None
+
+    s = server(programs=programs("server"))
+    with FakeEngine(s.path("engine.sock"), "docker-1.52") as engine:
+        host = Host(s, engine, start_agent)
+        args = (s, "--engine", engine.path, "--address", HOST)
+        web = engine.run("web", WEB, stop_timeout=600)
+        first = start_agent(*args, programs=programs("first agent", "both agents"))
+        host.wait_served(web)
+        web.begin_stop()
+        host.wait_state(web, "draining")
+        first.kill()
+        web.exit()
+        web.start()
+        start_agent(*args, programs=programs("second agent", "both agents"))
+        host.wait_served(web)

@@ -6,7 +6,6 @@ unit_tests += \
 	tests/unit/cli/export/test_output \
 	tests/unit/cli/test_cluster_status \
 	tests/unit/cli/test_documents \
-	tests/unit/cli/test_keepalive \
 	tests/unit/cli/test_text
 
 tests_unit_cli_doctor_test_host_files_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
@@ -17,5 +16,4 @@ tests_unit_cli_export_test_output_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_test_cluster_status_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_test_documents_SOURCES = tests/unit/cli/test_documents.c $(source_file)
 tests_unit_cli_test_documents_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
-tests_unit_cli_test_keepalive_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_test_text_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)

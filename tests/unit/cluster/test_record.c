@@ -68,7 +68,7 @@ static void check_round_trip(struct instance_spec *d, const struct store_op *op,
     assert_string_equal(r.id, "Api-1");
     assert_true(spec_equal(r.spec, d));
     assert_int_equal(r.state, op->state);
-    assert_int_equal(r.is_draining, op->is_draining);
+    assert_int_equal(r.drains, op->drains);
     assert_int_equal(r.has_passed, op->has_passed);
     spec_unref(r.spec);
     buf_fini(&value);
@@ -89,7 +89,7 @@ static void instance_round_trips(void **state)
                                         .id = "Api-1",
                                         .spec = full,
                                         .state = STATE_DRAINING,
-                                        .is_draining = true,
+                                        .drains = DRAIN_PLAIN,
                                         .has_passed = true},
                      "owner node-a\nstate draining\ndraining 1\npassed 1\nservice User_Service\nid Api-1\naddress "
                      "10.0.0.5,2001:db8::5\nport 8080\n"

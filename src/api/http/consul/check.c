@@ -68,7 +68,7 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
 {
     char id[HTTP_ID_MAX];
     http_service_id(i, id);
-    if (i->is_draining || i->state == STATE_MAINTENANCE) {
+    if (i->drains != 0 || i->state == STATE_MAINTENANCE) {
         snprintf(out->id, sizeof(out->id), "_service_maintenance:%.512s", id);
         snprintf(out->name, sizeof(out->name), "Service Maintenance Mode");
         out->notes = "Maintenance mode is enabled for this service, but no reason was provided.";
@@ -88,7 +88,7 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
 /* Returns true if the instance is drained, or if its status is worse than that of all its real checks. */
 static bool needs_synthetic_check(const struct instance *i)
 {
-    if (i->is_draining || i->is_host_drained)
+    if (i->drains != 0 || i->is_host_drained)
         return true;
     enum check_status worst = CHECK_PASSING;
     for (uint16_t k = 0; k < http_n_checks(i); k++) {

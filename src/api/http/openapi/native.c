@@ -46,6 +46,7 @@ static const struct api_member instance[] = {
     {"file", "null or string", "The service file that defines the instance."},
     {"in_region", "null or string", "The configured region to which the server assigns the instance."},
     {"override_weight override_priority", "optional uint16", "The value in effect under an override."},
+    {"stopping", "optional boolean", "True if only the instance's client has drained it."},
     {"host_drain", "optional string", "The reason for the drain of the host."},
     {"overdue", "optional string", "A message while renew_timeout makes the instance critical."},
     {"address_lost", "optional string", "A message while the node lacks the instance's address."},

@@ -22,7 +22,7 @@ static const char *suppression_reason(const struct effect *x, char out[CHECKS_RE
 /* Returns the reason for a state change: a DRAIN command, lease expiry, flap suppression or a check result. */
 static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_MAX])
 {
-    if (x->u.change.instance->is_draining)
+    if (x->u.change.instance->drains != 0)
         return "DRAIN";
     bool was_in_maintenance = x->u.change.old_state == STATE_MAINTENANCE;
     bool is_in_maintenance = x->u.change.new_state == STATE_MAINTENANCE;

@@ -428,7 +428,7 @@ static struct sqlite_write *make_instance_write(const struct store_op *op, const
         .hold_ms = op->hold_ms,
         .kind = op->kind,
         .state = op->state,
-        .is_draining = op->is_draining,
+        .drains = op->drains,
         .is_forced = op->is_forced,
     };
     char *at = w->bytes;

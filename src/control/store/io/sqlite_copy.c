@@ -42,7 +42,7 @@ static int insert_instance(struct sqlite_writer *w, const struct sqlite_copy_row
         .service = row->service,
         .id = spec->id,
         .state = row->state,
-        .is_draining = row->is_draining,
+        .drains = row->drains,
         .check_tags = spec_check_tags(spec, tags),
         .address = spec_address(spec, address),
         .port = spec->port,

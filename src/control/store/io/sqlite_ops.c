@@ -32,7 +32,7 @@ static struct sqlite_row named_row(enum sqlite_table table, const char *key, con
 static void set_health(struct sqlite_row *row, const struct sqlite_write *op)
 {
     row->fields[COLUMN_STATE] = sqlite_text(instance_state_name((enum instance_state)op->state));
-    row->fields[COLUMN_DRAINING] = sqlite_integer(op->is_draining);
+    row->fields[COLUMN_DRAINING] = sqlite_integer(op->drains);
     row->fields[COLUMN_CHECK_TAGS] = sqlite_text(op->check_tags);
 }
 

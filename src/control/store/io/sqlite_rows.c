@@ -83,7 +83,7 @@ static int read_health(struct loader *l, struct store_record *rec, struct err *e
 {
     rec->service = text_at(l->row, COLUMN_SERVICE);
     rec->id = text_at(l->row, COLUMN_ID);
-    rec->is_draining = l->row->fields[COLUMN_DRAINING].number != 0;
+    rec->drains = drains_from_stored((uint64_t)l->row->fields[COLUMN_DRAINING].number);
     rec->downtime_ms = l->from->downtime_ms;
     return read_state(text_at(l->row, COLUMN_STATE), &rec->state, e);
 }

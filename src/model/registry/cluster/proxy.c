@@ -50,10 +50,12 @@ static int reject(struct registry *r, struct op *op, int code, const char *reaso
 }
 
 /* Returns whether the request only renews the lease or reports a check result. A REGISTER does if it repeats the spec
- * of an instance that is not lost. The entry must be registered. */
+ * of an instance that is not lost, and ends no drain. The entry must be registered. */
 static bool is_renewal(const struct op *op)
 {
     const struct entry *e = op->entry;
+    if (op_resulting_drains(op) != e->pub.drains)
+        return false;
     if (op->cause == OP_REGISTER)
         return e->pub.state != STATE_LOST && spec_equal(e->pub.spec, op->spec);
     return op->cause == OP_RENEW || op->cause == OP_REPORT;
@@ -101,7 +103,7 @@ static void renew_through_store(struct registry *r, struct op *op, struct effect
         op->spec = spec_ref(i->spec);
     }
     op->state = instance_stored_state(i);
-    op->is_draining = i->is_draining;
+    op->drains = i->drains;
     op_persist(r, op, STORE_STATE, out);
 }
 
@@ -114,8 +116,8 @@ static bool needs_sync(const struct op *op)
         return op->sync == SYNC_NEEDED;
     if (op->cause == OP_REGISTER) /* Confirming an identical registration requires an up-to-date replica. */
         return entry_is_registered(e) && is_renewal(op) && !needs_rewrite(op);
-    bool is_repeated_drain = op->cause == OP_DRAIN && op->is_draining == e->pub.is_draining;
-    return !entry_is_registered(e) || is_repeated_drain;
+    bool is_repeated_drain = op->cause == OP_DRAIN && op_resulting_drains(op) == e->pub.drains;
+    return !entry_is_registered(e) || is_repeated_drain || op_is_superseded(op);
 }
 
 /* Recognizes a Consul registration with a loopback check that runs on its owner's host but records no node, because
@@ -148,7 +150,7 @@ static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effe
         op_free(r, op);
         return 0;
     }
-    op->is_draining = e->pub.is_draining;
+    op->drains = e->pub.drains;
     op->state = must_fail ? STATE_CRITICAL : state;
     op_persist(r, op, STORE_STATE, out);
     return 0;

@@ -137,7 +137,7 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
     change_owner(r, c, now_ms);
     if (old_spec == NULL)
         entry_append(r, e, now_ms);
-    e->pub.is_draining = c->rec->is_draining;
+    e->pub.drains = c->rec->drains;
     e->pub.has_passed = c->rec->has_passed;
     entry_set_state(r, e, (enum instance_state)c->rec->state);
     if (c->keeps_results)
@@ -183,7 +183,7 @@ static void count_write(struct registry *r, const struct replica_update *c, uint
         return;
     enum instance_state stored = instance_stored_state(i);
     bool has_new_state = stored != STATE_LOST && rec->state != stored;
-    if (c->kind == CHANGE_STATE && !has_new_state && rec->is_draining == i->is_draining)
+    if (c->kind == CHANGE_STATE && !has_new_state && rec->drains == i->drains)
         return;
     if (rec->actor != NULL)
         quota_count_write(r, rec->actor, rec->spec, now_ms);

@@ -153,7 +153,7 @@ enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms)
     bool is_expired = e->pub.deadline_ms <= now_ms;
     if (is_expired && instance_is_retained(&e->pub))
         return STATE_LOST;
-    if (e->pub.is_draining)
+    if (e->pub.drains != 0)
         return STATE_DRAINING;
     enum instance_state stored = instance_stored_state(&e->pub);
     enum instance_state health = entry_health(e, now_ms);
@@ -165,7 +165,7 @@ enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms)
 enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms)
 {
     const struct entry *e = entry_of(i);
-    if (i->is_draining || i->state == STATE_LOST)
+    if (i->drains != 0 || i->state == STATE_LOST)
         return i->state;
     if (i->owner != NULL) { /* This node only stands in, so it receives neither reports nor renewals. */
         bool may_be_overdue = instance_stored_state(i) == STATE_CRITICAL && renew_timeout_ms(i->spec) > 0;

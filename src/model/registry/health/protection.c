@@ -52,7 +52,7 @@ void protection_count(struct entry *e)
     else if (i->state == STATE_NONE || instance_own_state(i) == STATE_STARTING)
         i->has_passed = false;
     bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_HELD || i->state == STATE_LOST;
-    bool is_drained = i->is_draining || i->is_host_drained;
+    bool is_drained = i->drains != 0 || i->is_host_drained;
     bool is_failed = has_failed && i->has_passed && !is_drained;
     i->service->n_failed += (uint32_t)is_failed - (uint32_t)i->is_failed;
     i->is_failed = is_failed;

@@ -6,7 +6,7 @@
 
 /* Allocates the protection mode state for a service; release it with free(). Returns 0 or ERR_NOMEM. */
 int protection_new(struct service_entry *s, struct protection **out) MUST_CHECK;
-/* Updates the flags that protection mode uses, after the entry's state or is_draining has changed: has_passed (it has
+/* Updates the flags that protection mode uses, after the entry's state or drains has changed: has_passed (it has
  * been healthy), is_failed (it has failed since, and is not drained), and the service's count n_failed. */
 void protection_count(struct entry *e);
 /* Ends protection mode, in which failed instances are still served, if the service's healthy share has recovered.

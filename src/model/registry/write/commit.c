@@ -40,11 +40,13 @@ int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
     rc = checks_alloc(op->spec, &op->checks);
     if (rc != 0)
         return rc;
+    op->drains = op_resulting_drains(op);
     if (op->cause == OP_ADOPT)
         op->state = instance_own_state(&e->pub);
+    else if (op->drains != 0)
+        op->state = STATE_DRAINING;
     else
         op->state = entry_state_with(e, op->spec, now_ms);
-    op->is_draining = e->pub.is_draining;
     return 0;
 }
 
@@ -115,6 +117,7 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     e->retry_ms = 0;
     e->is_unsaved = false;
     e->is_static = op->cause == OP_ADD_STATIC; /* All other registrations are in the store. */
+    e->pub.drains = op->drains;
     entry_set_state(r, e, op->state);
     revision_advance(r, update->revision);
     change_add(r, out, e, kind, old_state)->u.change.old_spec = old_spec;
@@ -206,11 +209,11 @@ uint32_t service_safe_s(const struct service_entry *s, uint64_t now_ms)
 void reply_drained(struct registry *r, uint64_t request, const struct entry *e, uint64_t now_ms, struct effects *out)
 {
     struct effect *reply = reply_ok(r, out, request);
-    if (e->pub.is_draining)
+    if (e->pub.drains != 0)
         reply->u.reply.safe_s = service_safe_s(service_of(e), now_ms);
 }
 
-/* Gives the instance the state, the draining flag and the check tags of `op`, and reports the change if there is
+/* Gives the instance the state, the drains and the check tags of `op`, and reports the change if there is
  * one. */
 static void change_state(struct registry *r, const struct op *op, uint64_t revision, uint64_t now_ms,
                          struct effects *out)
@@ -218,13 +221,13 @@ static void change_state(struct registry *r, const struct op *op, uint64_t revis
     struct entry *e = op->entry;
     enum instance_state old = e->pub.state;
     struct instance_spec *old_spec = e->pub.spec;
-    bool has_new_state = op->state != old || e->pub.overlaid != STATE_NONE || op->is_draining != e->pub.is_draining;
+    bool has_new_state = op->state != old || e->pub.overlaid != STATE_NONE || op->drains != e->pub.drains;
     bool has_new_tags = op->spec != NULL;
     if (!has_new_state && !has_new_tags)
         return;
     if (has_new_tags)
         check_tags_install(r, e, op->spec);
-    e->pub.is_draining = op->is_draining;
+    e->pub.drains = op->drains;
     entry_set_state(r, e, op->state);
     revision_advance(r, revision);
     struct effect *change = change_add(r, out, e, change_kind_between(old_spec, e->pub.spec), old);
@@ -252,6 +255,8 @@ static void state_apply(struct registry *r, struct op *op, const struct store_up
     change_state(r, op, update->revision, now_ms, out);
     if (op->cause == OP_DRAIN)
         reply_drained(r, op->request, e, now_ms, out);
+    else if (op->cause == OP_REGISTER)
+        reply_registered(r, op, out);
     else
         reply_ok(r, out, op->request);
 }

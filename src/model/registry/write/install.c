@@ -124,8 +124,6 @@ void entry_inherit_remote_checks(struct entry *e, struct instance_spec *old_spec
 
 enum instance_state entry_state_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms)
 {
-    if (e->pub.is_draining)
-        return STATE_DRAINING;
     if (instance_has_lost_address(&e->pub, spec))
         return STATE_CRITICAL;
     const struct instance_spec *check_owner = check_owner_for(e, spec);
@@ -255,7 +253,8 @@ static void uninstall(struct registry *r, struct entry *e)
     list_remove(&e->pub.link);
     entry_set_spec(r, e, NULL);
     resolved_spec_changed(r, e, r->dead_spec);
-    e->pub.is_draining = e->is_unsaved = e->is_static = false;
+    e->pub.drains = 0;
+    e->is_unsaved = e->is_static = false;
     e->pub.deadline_ms = 0;
     e->retry_ms = 0;
     entry_set_state(r, e, STATE_NONE);

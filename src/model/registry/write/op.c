@@ -51,6 +51,7 @@ void op_clear(struct registry *r, struct op *op)
     op->binding = NULL;
     op->request = op->hold_ms = 0;
     op->has_crashed = false;
+    op->requested_drain = 0;
     op->actor[0] = '\0';
 }
 
@@ -84,6 +85,22 @@ struct op *op_find(const struct registry *r, uint64_t ticket)
         if (op->ticket == ticket)
             return op;
     return NULL;
+}
+
+uint8_t op_resulting_drains(const struct op *op)
+{
+    uint8_t drains = op->entry->pub.drains;
+    if (op->cause == OP_REGISTER && op->base == NULL)
+        return drains & ~DRAIN_STOPPING;
+    if (op->cause == OP_DRAIN)
+        return op->requested_drain == 0 ? 0 : drains | op->requested_drain;
+    return drains;
+}
+
+bool op_is_superseded(const struct op *op)
+{
+    bool is_conditional = op->cause == OP_DEREGISTER && op->requested_drain != 0;
+    return is_conditional && (op->entry->pub.drains & op->requested_drain) == 0;
 }
 
 enum change_kind removal_kind(const struct op *op)
@@ -169,7 +186,7 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
     if (kind == STORE_PUT || kind == STORE_STATE)
         to->spec = d;
     to->state = (uint8_t)op->state;
-    to->is_draining = op->is_draining;
+    to->drains = op->drains;
     to->hold_ms = op->hold_ms;
     to->is_forced = is_forced(op->cause);
     if (r->options.is_shared)

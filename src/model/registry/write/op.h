@@ -47,10 +47,10 @@ struct op {
     enum op_cause cause;
     char actor[ACTOR_MAX]; /* Empty unless a client requested the operation. */
     uint64_t request;
-    enum instance_state state; /* The state to write, together with is_draining. */
-    bool is_draining;
-    bool is_leaving;         /* Counted in the service's n_leaving while in flight. */
-    enum store_op_kind kind; /* Set when the operation is sent to the store. */
+    enum instance_state state; /* The state to write, together with drains. */
+    uint8_t drains;            /* enum drain */
+    bool is_leaving;           /* Counted in the service's n_leaving while in flight. */
+    enum store_op_kind kind;   /* Set when the operation is sent to the store. */
     uint64_t ticket;
     struct quota_reservation reservation;
     struct instance_spec *spec;     /* Reference to the spec to write (REGISTER, RENEW if lost, new check tags). */
@@ -60,6 +60,7 @@ struct op {
     struct instance_spec *base;     /* For REGISTER: see struct event. Holds a reference. */
     uint64_t hold_ms;               /* For DEREGISTER: how long to block re-registration of the ID. */
     bool has_crashed;               /* For DEREGISTER: the removal is a failure. */
+    uint8_t requested_drain;        /* For DRAIN: the one to start, or 0 for OFF. For DEREGISTER: one to require. */
     enum check_status status;       /* For REPORT: the reported status. */
     char *note;                     /* For REPORT: the sanitized note. Owned. */
     char *check;                    /* For REPORT: see struct event. Owned. */
@@ -77,6 +78,12 @@ static inline bool entry_has_waiting(const struct entry *e)
 {
     return e->pending != NULL && e->pending->n_waiting > 0;
 }
+
+/* Returns the drains that the instance has once `op` is applied. A REGISTER comes from the successor of a stopping
+ * client, unless it only amends the current spec. */
+uint8_t op_resulting_drains(const struct op *op);
+/* Returns whether `op` is a DEREGISTER STOPPING that comes too late, because a successor has registered. */
+bool op_is_superseded(const struct op *op);
 
 /* Allocates an operation, which the caller owns. Returns 0 or ERR_NOMEM. */
 int op_new(enum op_cause cause, struct entry *e, const struct event *request, struct op **out) MUST_CHECK;

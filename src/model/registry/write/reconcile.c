@@ -202,7 +202,7 @@ static int start_due_change(struct registry *r, struct entry *e, struct op **spa
     }
     *spare = NULL;
     op->cause = cause;
-    op->is_draining = e->pub.is_draining;
+    op->drains = e->pub.drains;
     if (cause == OP_STATE) {
         op->state = flap_next_state(r, e, now_ms);
         op_write_state(r, op, now_ms, out);

@@ -40,9 +40,10 @@ static int copy_arguments(struct op *op, const struct event *ev)
     if (ev->type == EVENT_DEREGISTER) {
         op->hold_ms = ev->u.deregister.hold_ms;
         op->has_crashed = ev->u.deregister.has_crashed;
+        op->requested_drain = ev->u.deregister.is_stopping ? DRAIN_STOPPING : 0;
     }
-    if (ev->type == EVENT_DRAIN)
-        op->is_draining = !ev->u.drain.off;
+    if (ev->type == EVENT_DRAIN && !ev->u.drain.off)
+        op->requested_drain = ev->u.drain.is_stopping ? DRAIN_STOPPING : DRAIN_PLAIN;
     if (ev->type != EVENT_REPORT)
         return 0;
     op->status = ev->u.report.status;

@@ -21,6 +21,20 @@
 #include "model/registry/write/op.h"
 #include "model/registry/write/static.h"
 
+/* Writes the drains that result from `op`, with the state that they imply. Takes ownership of `op`. */
+static void write_drains(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = op->entry;
+    op->drains = op_resulting_drains(op);
+    if (e->pub.state == STATE_LOST)
+        op->state = STATE_LOST;
+    else if (op->drains != 0)
+        op->state = STATE_DRAINING;
+    else
+        op->state = entry_health(e, now_ms);
+    op_write_state(r, op, now_ms, out);
+}
+
 /* ── REGISTER ── */
 
 /* Completes a REGISTER that repeats the current spec as a renewal: restarts the lease, replies and frees `op`. Unless
@@ -129,6 +143,13 @@ static int register_start(struct registry *r, struct op *op, uint64_t now_ms, st
 {
     struct entry *e = op->entry;
     struct err x;
+    bool ends_drain = op_resulting_drains(op) != e->pub.drains;
+    if (ends_drain && repeats_static(r, e, op->spec)) {
+        spec_unref(op->spec); /* The file's spec stays. */
+        op->spec = NULL;
+        write_drains(r, op, now_ms, out);
+        return 0;
+    }
     if (repeats_static(r, e, op->spec)) {
         renew_same(r, op, now_ms, out);
         return 0;
@@ -137,7 +158,7 @@ static int register_start(struct registry *r, struct op *op, uint64_t now_ms, st
         return reject(r, op, &x, out);
     if (check_replacement(op, now_ms, &x) != 0)
         return reject(r, op, &x, out);
-    if (repeats_stored(e, op->spec)) {
+    if (!ends_drain && repeats_stored(e, op->spec)) {
         renew_same(r, op, now_ms, out);
         return 0;
     }
@@ -174,13 +195,13 @@ static int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struc
 }
 
 /* Starts a DEREGISTER: sends the delete to the store, or replies at once if a file defines the instance (an error) or
- * it is not registered. Takes ownership of `op`, and always returns 0. */
+ * there is nothing to remove. Takes ownership of `op`, and always returns 0. */
 static int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct err x;
     if (static_check_write(r, op->entry, &x) != 0)
         return reject(r, op, &x, out);
-    if (entry_is_registered(op->entry)) {
+    if (entry_is_registered(op->entry) && !op_is_superseded(op)) {
         op_persist(r, op, STORE_DELETE, out);
         return 0;
     }
@@ -189,7 +210,7 @@ static int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, 
     return 0;
 }
 
-/* Starts a DRAIN, which sets or clears the draining flag: writes the resulting state, or replies at once if the
+/* Starts a DRAIN, which starts a drain or ends all: writes the resulting state, or replies at once if the
  * instance is unknown, nothing changes or the quota forbids it. Takes ownership of `op`, and always returns 0. */
 static int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
@@ -200,21 +221,15 @@ static int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struc
         op_free(r, op);
         return 0;
     }
-    if (op->is_draining == e->pub.is_draining) {
+    if (op_resulting_drains(op) == e->pub.drains) {
         reply_drained(r, op->request, e, now_ms, out);
         op_free(r, op);
         return 0;
     }
     struct err x;
-    if (!op->is_draining && quota_admit_recovery(r, op->actor, now_ms, &x) != 0)
+    if (op->requested_drain == 0 && quota_admit_recovery(r, op->actor, now_ms, &x) != 0)
         return reject(r, op, &x, out);
-    if (e->pub.state == STATE_LOST)
-        op->state = STATE_LOST;
-    else if (op->is_draining)
-        op->state = STATE_DRAINING;
-    else
-        op->state = entry_health(e, now_ms);
-    op_write_state(r, op, now_ms, out);
+    write_drains(r, op, now_ms, out);
     return 0;
 }
 
@@ -232,7 +247,7 @@ static int report_start(struct registry *r, struct op *op, uint64_t now_ms, stru
     if (rc != 0)
         return rc;
     op->state = flap_next_state(r, e, now_ms);
-    op->is_draining = e->pub.is_draining;
+    op->drains = e->pub.drains;
     bool has_new_tags = op->spec != NULL;
     if (has_new_tags || op->state != instance_stored_state(&e->pub)) {
         op_write_state(r, op, now_ms, out);

@@ -570,7 +570,7 @@ static void static_instance_state_is_saved(void **state)
 {
     struct instance_spec *d = calloc(1, sizeof(*d) + 2);
     struct service service = {.name = "web"};
-    struct instance i = {.service = &service, .spec = d, .state = STATE_DRAINING, .is_draining = true};
+    struct instance i = {.service = &service, .spec = d, .state = STATE_DRAINING, .drains = DRAIN_PLAIN};
     const struct event drain = {.type = EVENT_DRAIN};
     strcpy(d->id, "a");
     w.changed = &i;
@@ -579,8 +579,7 @@ static void static_instance_state_is_saved(void **state)
     w.file = "web.json";
     core_event(w.core, &drain, &now);
     expect("mark plan submit(0) history ");
-    assert_true(w.saved_state.kind == STORE_HEALTH && w.saved_state.state == STATE_DRAINING &&
-                w.saved_state.is_draining);
+    assert_true(w.saved_state.kind == STORE_HEALTH && w.saved_state.state == STATE_DRAINING && w.saved_state.drains);
     assert_string_equal(w.saved_state.service, "web");
     assert_string_equal(w.saved_state.id, "a");
     core_tick(w.core, &now); /* The write's completion produces no reply. */

@@ -119,15 +119,13 @@ static int list_record(const struct store_record *rec, void *arg)
     if (rec->setting != NULL) {
         buf_printf(out, "setting %s %.*s\n", rec->setting->key, (int)rec->setting->len, rec->setting->value);
     } else if (rec->is_saved_health) {
-        buf_printf(out, "health %s/%s %d %d %s\n", rec->service, rec->id, rec->state, rec->is_draining,
-                   rec->check_tags);
+        buf_printf(out, "health %s/%s %d %d %s\n", rec->service, rec->id, rec->state, rec->drains, rec->check_tags);
     } else if (spec == NULL) {
         buf_printf(out, "hold %s/%s %d\n", rec->service, rec->id, (int)((rec->hold_ms + HOUR_MS / 2) / HOUR_MS));
     } else {
         char address[ADDRESS_TEXT_MAX];
-        buf_printf(out, "%s %s/%s %d %s %d %d %d %u ", rec->is_draining ? "draining" : "instance", rec->service,
-                   rec->id, rec->state, spec_address(spec, address), spec->port, spec->weight, spec->priority,
-                   spec->lease_ms);
+        buf_printf(out, "%s %s/%s %d %s %d %d %d %u ", rec->drains ? "draining" : "instance", rec->service, rec->id,
+                   rec->state, spec_address(spec, address), spec->port, spec->weight, spec->priority, spec->lease_ms);
         size_t from = out->len;
         spec_text_write(spec, out);
         for (size_t i = from; i < out->len; i++)
@@ -233,14 +231,15 @@ static int setup(void **state)
     assert_int_equal(start(&file, &written, NULL), 0);
     commit_each(file, put, 0, 1);
     commit_each(file, setting, 0, 20);
-    commit_each(file, (struct sqlite_write){.kind = STORE_HEALTH, .state = STATE_PASSING, .is_draining = true}, 0, 30);
+    commit_each(file, (struct sqlite_write){.kind = STORE_HEALTH, .state = STATE_PASSING, .drains = DRAIN_PLAIN}, 0,
+                30);
     sqlite_file_close(file);
     image_read(&earlier);
 
     assert_int_equal(start(&file, &written, NULL), 0);
     commit_each(file, (struct sqlite_write){.kind = STORE_DELETE}, 0, 7);
     commit_each(file, (struct sqlite_write){.kind = STORE_DELETE, .hold_ms = 10 * HOUR_MS}, 1, 25);
-    commit_each(file, (struct sqlite_write){.kind = STORE_STATE, .state = STATE_PASSING, .is_draining = true}, 2, 15);
+    commit_each(file, (struct sqlite_write){.kind = STORE_STATE, .state = STATE_PASSING, .drains = DRAIN_PLAIN}, 2, 15);
     commit_each(file, (struct sqlite_write){.kind = STORE_STATE, .state = STATE_CRITICAL}, 3, 15);
     memset(long_value, 'v', sizeof(long_value));
     setting.setting.value = long_value;
@@ -509,7 +508,7 @@ static void test_damaged_snapshot(void **state)
     for (unsigned n = 1; n < N_IDS; n++) {
         char id[16];
         snprintf(id, sizeof(id), "instance-%u", n);
-        rows[n] = (struct sqlite_copy_row){.service = "web", .state = STATE_PASSING, .is_draining = n % 15 == 0};
+        rows[n] = (struct sqlite_copy_row){.service = "web", .state = STATE_PASSING, .drains = n % 15 == 0};
         struct spec_input in = {.id = id, .address = "10.0.0.1", .port = "80"};
         assert_int_equal(spec_new(&in, &limits, &rows[n].spec, NULL), 0);
     }

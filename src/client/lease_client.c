@@ -1,0 +1,226 @@
+/* A round plans the requests of every lease, and sends them in pipelines. A refusal concerns one instance, and does not
+ * stop the others. NOAUTH, a malformed reply, and UNAVAILABLE for all requests concern the server, so the next one is
+ * tried. */
+#include "client/lease_client.h"
+
+#include "base/clock.h"
+
+#define FLUSH_AT (CLIENT_PIPELINE / 2) /* requests */
+
+struct lease_round {
+    struct lease_client *owner;
+    struct buf requests;
+    struct {
+        struct lease *lease;
+        enum lease_request request;
+    } sent[FLUSH_AT + LEASE_PLAN_MAX + 2 * LEASE_REPORTS_MAX];
+    size_t n_sent;
+    bool has_success;
+    struct err trouble; /* an error that concerns the server or the token rather than one instance */
+};
+
+/* ── one round ── */
+
+/* Appends the commands of a planned request, and returns their number. */
+static size_t encode(struct lease_client *c, struct lease *l, enum lease_request request, struct buf *out)
+{
+    static const struct {
+        const char *name, *keyword;
+    } commands[] = {
+        [SEND_RENEW] = {"RENEW", NULL},
+        [SEND_DRAIN] = {"DRAIN", NULL},
+        [SEND_DRAIN_STOPPING] = {"DRAIN", "STOPPING"},
+        [SEND_DRAIN_OFF] = {"DRAIN", "OFF"},
+        [SEND_DEREGISTER] = {"DEREGISTER", NULL},
+        [SEND_DEREGISTER_STOPPING] = {"DEREGISTER", "STOPPING"},
+        [SEND_DEREGISTER_CRASHED] = {"DEREGISTER", "CRASHED"},
+    };
+    if (request == SEND_REGISTER) {
+        c->callbacks->encode_register(c, l, out);
+        return 1;
+    }
+    if (request == SEND_FAILURES || request == SEND_REPORTS) {
+        if (c->callbacks->encode_reports == NULL)
+            return 0;
+        return c->callbacks->encode_reports(c, l, request == SEND_FAILURES, out);
+    }
+    const char *const argv[] = {commands[request].name, l->service, l->id, commands[request].keyword};
+    client_encode(out, argv, argv[3] != NULL ? 4 : 3);
+    return 1;
+}
+
+static void queue(struct lease_round *r, struct lease *l, bool is_renewal)
+{
+    bool is_stopping = l->may_be_on_server && (l->goal == LEASE_DRAINED || l->is_stopping);
+    bool knows_stopping = is_stopping && client_may_use(&r->owner->client, FEATURE_STOPPING);
+    const struct lease_plan plan = lease_plan(l, is_renewal, knows_stopping);
+    for (size_t i = 0; i < plan.n; i++) {
+        for (size_t n = encode(r->owner, l, plan.requests[i], &r->requests); n > 0; n--) {
+            r->sent[r->n_sent].lease = l;
+            r->sent[r->n_sent].request = plan.requests[i];
+            r->n_sent++;
+        }
+    }
+}
+
+static void handle_reply(struct lease_round *r, struct lease *l, enum lease_request request, const struct reply *reply)
+{
+    struct lease_client *c = r->owner;
+    enum lease_outcome outcome = lease_on_reply(l, request, reply);
+    r->has_success |= reply->type != REPLY_ERROR;
+    if (outcome == OUTCOME_REGISTERED)
+        c->renew_ms = clock_earlier(c->renew_ms, lease_interval_ms(l));
+    else if (outcome == OUTCOME_REFUSED)
+        c->has_refusal = true;
+    else if (outcome == OUTCOME_NOAUTH)
+        (void)err_set(&r->trouble, ERR_NOAUTH, "%s", reply->text);
+    else if (outcome == OUTCOME_MALFORMED)
+        (void)err_set(&r->trouble, ERR_FORMAT,
+                      "unexpected reply format; check that the client and server versions match");
+    else if (outcome == OUTCOME_UNAVAILABLE && r->trouble.code == 0)
+        (void)err_set(&r->trouble, ERR_UNAVAILABLE, "%s", reply->text);
+    c->callbacks->on_outcome(c, l, outcome, reply);
+}
+
+/* Sends the queued requests and handles their replies. Returns 0 or an error of the client. */
+static int flush(struct lease_round *r, struct err *e)
+{
+    if (r->n_sent == 0)
+        return 0;
+    int rc = client_send(&r->owner->client, &r->requests, e);
+    for (size_t i = 0; i < r->n_sent && rc == 0; i++) {
+        struct reply reply;
+        rc = client_receive(&r->owner->client, &reply, e);
+        if (rc != 0)
+            break;
+        handle_reply(r, r->sent[i].lease, r->sent[i].request, &reply);
+        reply_fini(&reply);
+    }
+    buf_reset(&r->requests);
+    r->n_sent = 0;
+    return rc;
+}
+
+/* Handles either the leases that the client wants, or the others. */
+static int run_pass(struct lease_round *r, bool is_wanted, bool is_renewal, struct err *e)
+{
+    LIST_FOR_EACH (struct lease, l, &r->owner->leases, link) {
+        if ((l->goal == LEASE_SERVED || l->goal == LEASE_DRAINED) == is_wanted)
+            queue(r, l, is_renewal);
+        int rc = r->n_sent >= FLUSH_AT ? flush(r, e) : 0;
+        if (rc != 0)
+            return rc;
+    }
+    return flush(r, e);
+}
+
+static int run_round(struct lease_round *r, bool is_renewal, struct err *e)
+{
+    int rc = r->owner->callbacks->prepare(r->owner, is_renewal, e);
+    if (rc == 0)
+        rc = run_pass(r, true, is_renewal, e);
+    if (rc == 0) /* This registers what the server has turned out to lack. */
+        rc = run_pass(r, true, false, e);
+    if (rc == 0) /* A replacement comes before the removal, so that the service is never empty. */
+        rc = run_pass(r, false, is_renewal, e);
+    buf_fini(&r->requests);
+    return rc;
+}
+
+/* ── the connection ── */
+
+void lease_client_init(struct lease_client *c, const struct lease_callbacks *callbacks,
+                       struct client_settings *settings, const struct client_options *options)
+{
+    *c = (struct lease_client){.callbacks = callbacks,
+                               .settings = settings,
+                               .options = *options,
+                               .backoff = backoff_new(),
+                               .renew_ms = UINT64_MAX};
+    list_init(&c->leases);
+    client_init(&c->client, &c->options);
+}
+
+void lease_client_reload(struct lease_client *c)
+{
+    client_settings_reload(c->settings, &c->options);
+}
+
+/* A node that hangs must leave time for the next. */
+static void limit_timeout(struct lease_client *c)
+{
+    if (client_server_count(&c->client) > 1)
+        c->options.timeout_ms = (uint32_t)clock_earlier(c->options.timeout_ms, c->renew_ms);
+}
+
+int lease_client_open(struct lease_client *c, struct err *e)
+{
+    LIST_FOR_EACH (struct lease, l, &c->leases, link)
+        l->is_registered = false;
+    c->due_ms = 0;
+    limit_timeout(c);
+    return client_open(&c->client, e);
+}
+
+/* Returns whether to leave the server after the round's trouble. A node that handles some requests is kept. The others
+ * may concern a blocked ID, or a store that is only slow. */
+static bool should_fail_over(const struct lease_round *r)
+{
+    if (r->trouble.code != ERR_UNAVAILABLE)
+        return true;
+    return !r->has_success && client_server_count(&r->owner->client) > 1;
+}
+
+int lease_client_sync(struct lease_client *c, struct err *e)
+{
+    struct lease_round r = {.owner = c};
+    uint64_t started_ms = clock_mono_ms();
+    bool is_renewal = started_ms >= c->due_ms;
+    if (is_renewal)
+        c->has_refusal = false;
+    limit_timeout(c);
+    int rc = run_round(&r, is_renewal, e);
+    bool must_fail_over = rc != 0;
+    if (rc == 0 && r.trouble.code != 0) {
+        *e = r.trouble;
+        rc = e->code;
+        must_fail_over = should_fail_over(&r);
+    }
+    if (must_fail_over && c->client.fd >= 0)
+        client_failover(&c->client);
+    if (rc != 0)
+        return rc;
+    if (is_renewal && (r.has_success || !c->has_refusal))
+        c->backoff.ms = 0;
+    uint64_t next_ms = c->renew_ms == UINT64_MAX ? UINT64_MAX : started_ms + c->renew_ms;
+    if (is_renewal || next_ms < c->due_ms) /* A new lease may be shorter than the others. */
+        c->due_ms = next_ms;
+    return 0;
+}
+
+void lease_client_back_off(struct lease_client *c)
+{
+    uint64_t now_ms = clock_mono_ms();
+    uint64_t retry_ms = now_ms + clock_earlier(backoff_next_ms(&c->backoff), c->renew_ms);
+    bool awaits_renewal = c->client.fd >= 0 && c->due_ms > now_ms; /* Failed changes must not postpone it. */
+    c->due_ms = awaits_renewal ? clock_earlier(c->due_ms, retry_ms) : retry_ms;
+}
+
+int lease_client_sync_now(struct lease_client *c, struct err *e)
+{
+    size_t n_servers = client_server_count(&c->client);
+    for (size_t n_left = c->client.fd >= 0 ? n_servers : n_servers - 1;; n_left--) {
+        int rc = c->client.fd < 0 ? lease_client_open(c, e) : 0;
+        if (rc != 0)
+            return rc;
+        uint64_t timeout_at_ms = clock_mono_ms() + c->options.timeout_ms;
+        c->due_ms = 0;
+        rc = lease_client_sync(c, e);
+        bool is_done = rc == 0 && !c->has_refusal;
+        bool is_hung = n_servers == 1 && clock_mono_ms() >= timeout_at_ms; /* A second timeout only delays the exit. */
+        if (is_done || is_hung || n_left == 0)
+            return rc;
+        if (c->client.fd >= 0)
+            client_failover(&c->client);
+    }
+}

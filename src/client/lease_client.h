@@ -1,0 +1,65 @@
+/* Keeps a set of leases (lease.h) at their goals over one connection: pipelines their requests, times the renewals,
+ * fails over between servers, and backs off. `rollcall run`, `register --keep` and the agent use it like this:
+ *
+ *     at c.due_ms, and after changing a lease:
+ *         if (c.client.fd < 0)
+ *             lease_client_reload(&c), rc = lease_client_open(&c, &e);
+ *         if (rc == 0)
+ *             rc = lease_client_sync(&c, &e);
+ *         if (rc != 0)
+ *             lease_client_back_off(&c);
+ *
+ * The functions block, and print nothing about leases. Use a lease client on one thread only. */
+#ifndef CLIENT_LEASE_CLIENT_H
+#define CLIENT_LEASE_CLIENT_H
+
+#include "base/io/backoff.h"
+#include "client/lease.h"
+#include "client/settings.h"
+
+#define LEASE_REPORTS_MAX     UINT8_MAX /* for one instance */
+#define LEASE_EXIT_TIMEOUT_MS 1000      /* If a deregistration takes longer, the lease is left to expire. */
+
+struct lease_client;
+
+struct lease_callbacks {
+    /* Starts each lease_client_sync. May add leases, change goals, and send requests of its own. Returns 0, or an error
+     * after which the next server is tried. */
+    int (*prepare)(struct lease_client *c, bool is_renewal, struct err *e);
+    void (*encode_register)(struct lease_client *c, struct lease *l, struct buf *requests);
+    /* Appends the REPORT requests, and returns their number. NULL if the client runs no checks. */
+    size_t (*encode_reports)(struct lease_client *c, struct lease *l, bool only_failures, struct buf *requests);
+    /* Called for each reply. May change goals, but not the list of leases. */
+    void (*on_outcome)(struct lease_client *c, struct lease *l, enum lease_outcome outcome, const struct reply *reply);
+};
+
+/* It must not move after lease_client_init. Close `client` at the end. */
+struct lease_client {
+    const struct lease_callbacks *callbacks;
+    struct list leases; /* of struct lease; the user owns, adds and removes them */
+    struct client_settings *settings;
+    struct client_options options;
+    struct client client;
+    struct backoff backoff;
+    uint64_t due_ms;   /* clock_mono_ms of the next renewal or, without a connection, of the next attempt */
+    uint64_t renew_ms; /* the interval that the shortest lease needs; UINT64_MAX at first, and the user may lower it */
+    bool has_refusal;  /* The server has refused a request since the latest renewal began. */
+};
+
+/* Borrows `callbacks` and `settings`, and copies `options`. Does not connect. */
+void lease_client_init(struct lease_client *c, const struct lease_callbacks *callbacks,
+                       struct client_settings *settings, const struct client_options *options);
+/* Takes over any changes in client.conf. Call it only without a connection. */
+void lease_client_reload(struct lease_client *c);
+/* Connects like client_open, which reads the token and the CA again. The next sync registers every instance again. */
+int lease_client_open(struct lease_client *c, struct err *e) MUST_CHECK;
+/* Sends what has changed. From c->due_ms on, also renews and retries everything. Returns 0 even if the server refuses
+ * single instances. After an error, the connection stays open only if another server would be of no help. */
+int lease_client_sync(struct lease_client *c, struct err *e) MUST_CHECK;
+/* Sets c->due_ms for the next attempt after a failure, early enough to save the leases. */
+void lease_client_back_off(struct lease_client *c);
+/* Syncs for a client that is about to stop and cannot back off. After a failure or a refusal, it tries one new
+ * connection to each server at once. Returns like lease_client_sync. */
+int lease_client_sync_now(struct lease_client *c, struct err *e) MUST_CHECK;
+
+#endif
