@@ -24,6 +24,8 @@ libnotify_a_SOURCES = \
 	src/control/notify/options.c \
 	src/control/notify/options.h \
 	src/control/notify/private.h \
+	src/control/notify/recent_events.c \
+	src/control/notify/recent_events.h \
 	src/control/notify/senders.c \
 	src/control/notify/senders.h \
 	src/control/notify/silence.c \

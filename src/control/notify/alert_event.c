@@ -14,9 +14,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/minmax.h"
 #include "control/notify/alerts.h"
 #include "control/notify/options.h"
+#include "control/notify/recent_events.h"
 #include "model/spec/attribute.h"
 
 #define REASON_MAX (CHECKS_REASON_MAX + SOURCE_MAX) /* holds the output of a check or the description of a crash */
@@ -24,11 +24,8 @@
 struct alert_tracker {
     const struct registry *registry;
     struct alert_table alerts;
-    struct alert_record **history; /* counted references, oldest first */
-    uint32_t n_events;
-    struct fair_queue history_shares; /* Its limit is the capacity of the history. */
-    uint64_t last;                    /* number of the newest event */
-    bool has_new_events;              /* this process has generated an event, in addition to any restored ones */
+    struct recent_events history;
+    bool has_new_events; /* this process has generated an event, in addition to any restored ones */
 };
 
 const char *alert_kind_name(enum alert_kind k)
@@ -49,8 +46,17 @@ static bool is_loss(enum alert_kind k)
 
 bool alert_kind_is_failure(enum alert_kind k)
 {
-    bool is_unhealthy = k == ALERT_CRITICAL || k == ALERT_FLAPPING;
-    return is_unhealthy || is_loss(k) || k == ALERT_SERVICE_DOWN || k == ALERT_DEGRADED;
+    switch (k) {
+    case ALERT_CRITICAL:
+    case ALERT_EXPIRED:
+    case ALERT_FLAPPING:
+    case ALERT_SERVICE_DOWN:
+    case ALERT_DEGRADED:
+    case ALERT_CRASHED:
+        return true;
+    default:
+        return false;
+    }
 }
 
 int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r, struct alert_tracker **out)
@@ -59,12 +65,10 @@ int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r,
     if (tracker == NULL)
         return ERR_NOMEM;
     tracker->registry = r;
-    cap = MAX(cap, 1);
-    tracker->history = calloc((size_t)cap + 1, sizeof(struct alert_record *));
     int rc = alerts_init(&tracker->alerts, hash_key);
     if (rc == 0)
-        rc = fair_init(&tracker->history_shares, cap, hash_key);
-    if (rc != 0 || tracker->history == NULL) {
+        rc = recent_events_init(&tracker->history, cap, hash_key);
+    if (rc != 0) {
         alert_tracker_free(tracker);
         return ERR_NOMEM;
     }
@@ -76,10 +80,7 @@ void alert_tracker_free(struct alert_tracker *tracker)
 {
     if (tracker == NULL)
         return;
-    for (uint32_t i = 0; i < tracker->n_events; i++)
-        alert_record_unref(tracker->history[i]);
-    free(tracker->history);
-    fair_fini(&tracker->history_shares);
+    recent_events_fini(&tracker->history);
     alerts_fini(&tracker->alerts);
     free(tracker);
 }
@@ -98,61 +99,12 @@ struct alert_table *alert_tracker_table(struct alert_tracker *tracker)
 
 /* ── history ── */
 
-/* Returns event `i` of the history, where 0 is the oldest. */
-static const struct alert_event *history_at(const struct alert_tracker *tracker, uint32_t i)
-{
-    return &tracker->history[i]->event;
-}
-
-/* Returns the index of the oldest event whose number is above `after`, or n_events. */
-static uint32_t history_index(const struct alert_tracker *tracker, uint64_t after)
-{
-    uint32_t low = 0;                  /* the events before `low` have numbers up to `after` */
-    uint32_t high = tracker->n_events; /* those from `high` on have higher numbers */
-    while (low < high) {
-        uint32_t middle = low + (high - low) / 2;
-        if (history_at(tracker, middle)->number <= after)
-            low = middle + 1;
-        else
-            high = middle;
-    }
-    return low;
-}
-
-/* Drops the oldest event of the token that has the most. */
-static void shorten_history(struct alert_tracker *tracker)
-{
-    struct fair_share *largest = fair_largest(&tracker->history_shares);
-    struct alert_record *r = CONTAINER_OF(largest->waiting.next, struct alert_record, in_history);
-    uint32_t i = history_index(tracker, r->event.number - 1);
-    tracker->n_events--;
-    memmove(&tracker->history[i], &tracker->history[i + 1], (tracker->n_events - i) * sizeof(r));
-    fair_release(largest, &r->in_history, r->n_slots);
-    fair_put(&tracker->history_shares, largest);
-    alert_record_unref(r);
-}
-
-/* Appends a record to the history, which takes its own reference, and makes room for it. Skips it if out of memory. */
-static void append_history(struct alert_tracker *tracker, struct alert_record *r)
-{
-    struct fair_queue *shares = &tracker->history_shares;
-    tracker->last = r->event.number;
-    struct fair_share *share = fair_get(shares, alert_record_token(r), NULL);
-    if (share == NULL)
-        return;
-    fair_hold(share, &r->in_history, r->n_slots);
-    tracker->history[tracker->n_events] = alert_record_ref(r);
-    tracker->n_events++;
-    while (shares->root.running > shares->limit)
-        shorten_history(tracker);
-}
-
 const struct alert_event *alert_history_next(const struct alert_tracker *tracker, uint64_t after)
 {
-    uint32_t i = history_index(tracker, after);
-    if (i == tracker->n_events)
+    uint32_t i = recent_events_index(&tracker->history, after);
+    if (i == tracker->history.n)
         return NULL;
-    return history_at(tracker, i);
+    return recent_events_at(&tracker->history, i);
 }
 
 bool alert_event_matches(const struct alert_event *event, const char *service)
@@ -165,20 +117,20 @@ bool alert_event_matches(const struct alert_event *event, const char *service)
 
 void alert_history_restore(struct alert_tracker *tracker, const struct alert_event *saved)
 {
-    if (tracker->has_new_events || saved->number <= tracker->last)
+    if (tracker->has_new_events || saved->number <= tracker->history.last)
         return;
     struct alert_record *r;
     if (alert_record_new(saved, NULL, &r) != 0)
         return;
-    append_history(tracker, r);
+    recent_events_append(&tracker->history, r);
     alert_record_unref(r);
 }
 
 uint64_t alert_history_tail(const struct alert_tracker *tracker, uint32_t count)
 {
-    if (count >= tracker->n_events)
+    if (count >= tracker->history.n)
         return 0;
-    return history_at(tracker, tracker->n_events - count - 1)->number;
+    return recent_events_at(&tracker->history, tracker->history.n - count - 1)->number;
 }
 
 /* ── crash loops ──
@@ -200,10 +152,10 @@ static uint32_t count_crashes(const struct alert *alert, uint64_t wall_us)
     return alert->n_crashes + 1;
 }
 
-/* Counts the crash, which may start or prolong a loop. */
-static void note_crash(struct alert_table *table, struct alert *alert, uint64_t wall_us)
+/* Records crash number `n_crashes` in a row, which may start or prolong a loop. */
+static void note_crash(struct alert_table *table, struct alert *alert, uint32_t n_crashes, uint64_t wall_us)
 {
-    alert->n_crashes = count_crashes(alert, wall_us);
+    alert->n_crashes = n_crashes;
     alert->last_crash_us = wall_us;
     list_remove(&alert->looping);
     if (alert->n_crashes >= CRASH_LOOP_CRASHES)
@@ -230,8 +182,8 @@ struct alert_update {
     bool skips_history;         /* update the alert without adding the event to the history */
     bool is_unregistered;       /* the instance or service is no longer registered */
     bool is_automatic_removal;  /* a lease expiry or a check's `remove=` caused it; may be unset for a failure */
-    bool is_new_crash;          /* the instance has just crashed, as opposed to a crash that is verified or recalled */
     bool is_cluster_wide;
+    uint32_t n_crashes; /* in a row, if the instance has just crashed; 0 for a crash that is verified or recalled */
     uint64_t excluded;
 };
 
@@ -242,8 +194,9 @@ static int record_event(struct alert_tracker *tracker, struct alert_update *upda
     struct alert *alert = *in_out;
     struct alert_event *event = &update->event;
     bool is_failure = alert_kind_is_failure(event->kind);
-    if (!update->skips_history && event->number <= tracker->last) /* The numbers in the history must increase. */
-        event->number = tracker->last + 1;
+    if (!update->skips_history &&
+        event->number <= tracker->history.last) /* The numbers in the history must increase. */
+        event->number = tracker->history.last + 1;
     if (!is_failure && alert != NULL)
         event->since_us = alert->began_us;
     struct alert_record *r;
@@ -251,7 +204,7 @@ static int record_event(struct alert_tracker *tracker, struct alert_update *upda
     if (rc != 0)
         return rc;
     if (!update->skips_history) {
-        append_history(tracker, r);
+        recent_events_append(&tracker->history, r);
         tracker->has_new_events = true;
     }
     if (alert == NULL) {
@@ -285,7 +238,7 @@ static void attach_spec(struct alert_tracker *tracker, struct alert *alert, stru
 static bool needs_record(const struct alert *alert, const struct alert_update *update)
 {
     bool is_active = alert != NULL && alert_is_active(alert);
-    if (update->is_new_crash)
+    if (update->n_crashes > 0)
         return true;
     if (alert_kind_is_failure(update->event.kind))
         return !is_active || alert->newest->event.kind != update->event.kind;
@@ -312,12 +265,12 @@ static void update_flags(struct alert_table *table, struct alert *alert, const s
     alerts_set_evictable(table, alert, update->is_unregistered || !is_failure);
 }
 
-/* Raises, changes or resolves the alert of the subject. Repeating the current state only verifies the alert. If the
- * event cannot be recorded, a new failure is counted as dropped, and an active alert is marked unverified. */
-static void update_alert(struct alert_tracker *tracker, struct alert_update *update)
+/* Raises, changes or resolves the subject's alert, which is NULL if it has none. Repeating the current state only
+ * verifies the alert. If the event cannot be recorded, a new failure is counted as dropped, and an active alert is
+ * marked unverified. */
+static void update_alert(struct alert_tracker *tracker, struct alert *alert, struct alert_update *update)
 {
     struct alert_table *table = &tracker->alerts;
-    struct alert *alert = alerts_find(table, update->event.service, update->event.subject);
     bool is_failure = alert_kind_is_failure(update->event.kind);
     bool was_active = alert != NULL && alert_is_active(alert);
     bool is_in_crash_loop = was_active && alert_is_looping(alert);
@@ -343,8 +296,8 @@ static void update_alert(struct alert_tracker *tracker, struct alert_update *upd
         alerts_set_unverified(table, alert, false);
     }
     update_flags(table, alert, update);
-    if (update->is_new_crash)
-        note_crash(table, alert, update->event.wall_us);
+    if (update->n_crashes > 0)
+        note_crash(table, alert, update->n_crashes, update->event.wall_us);
 }
 
 /* ── instances ── */
@@ -436,6 +389,7 @@ static void update_instance_alert(struct alert_tracker *tracker, const struct ef
     char reason[REASON_MAX];
     reason[0] = '\0';
     struct instance_spec *spec = latest_spec(x);
+    struct alert *alert = alerts_find(&tracker->alerts, x->u.change.service->name, spec->id);
     struct alert_update update = {
         .event = {.number = instance_event_number(x->u.change.revision),
                   .wall_us = wall_us,
@@ -447,19 +401,18 @@ static void update_instance_alert(struct alert_tracker *tracker, const struct ef
         .skips_history = x->u.change.is_quiet, /* Watchers do not see such a change either. */
         .is_unregistered = x->u.change.is_removed,
         .is_automatic_removal = x->u.change.kind == CHANGE_REMOVED || x->u.change.kind == CHANGE_EXPIRED,
-        .is_new_crash = kind == ALERT_CRASHED,
         .is_cluster_wide = true,
     };
     if (kind == ALERT_CRITICAL || kind == ALERT_FLAPPING) {
         effect_health_reason(x, reason);
     } else if (kind == ALERT_CRASHED) {
-        const struct alert *alert = alerts_find(&tracker->alerts, x->u.change.service->name, spec->id);
-        describe_crash(spec, count_crashes(alert, wall_us), reason);
+        update.n_crashes = count_crashes(alert, wall_us);
+        describe_crash(spec, update.n_crashes, reason);
     } else if (kind == ALERT_REMOVED && x->u.change.kind == CHANGE_EXPIRED) {
         update.event.reason = "its lease expired during a drain";
     }
     describe_service(&update.event, x->u.change.service);
-    update_alert(tracker, &update);
+    update_alert(tracker, alert, &update);
 }
 
 /* ── services ── */
@@ -514,7 +467,7 @@ static void update_service_alert(struct alert_tracker *tracker, const struct eff
         .is_automatic_removal = is_removal_without_outage(x),
         .is_cluster_wide = true,
     };
-    update_alert(tracker, &update);
+    update_alert(tracker, alerts_find(&tracker->alerts, s->name, NULL), &update);
 }
 
 void alert_tracker_change(struct alert_tracker *tracker, const struct effect *change, uint64_t wall_us)
@@ -550,7 +503,7 @@ void alert_tracker_condition(struct alert_tracker *tracker, const struct conditi
     } else if (c->is_removed) {
         update.event.kind = ALERT_REMOVED;
     }
-    update_alert(tracker, &update);
+    update_alert(tracker, alerts_find(&tracker->alerts, NULL, c->subject), &update);
 }
 
 /* ── alerts saved by a previous process or leader ── */
@@ -643,7 +596,7 @@ static void verify_alert(struct alert_tracker *tracker, struct alert *alert, uin
             update.event.number = instance_event_number(i->revision);
         }
     }
-    update_alert(tracker, &update);
+    update_alert(tracker, alert, &update);
 }
 
 /* Returns true if the event's instance or service is registered and its health is known, so that the alert can be
@@ -686,8 +639,8 @@ static bool is_registered(const struct alert_tracker *tracker, const struct aler
 static void recall_vanished(struct alert_tracker *tracker, uint64_t wall_us)
 {
     uint64_t changes_before = tracker->alerts.n_changes;
-    for (uint32_t i = 0; i < tracker->n_events; i++) {
-        const struct alert_event *event = history_at(tracker, i);
+    for (uint32_t i = 0; i < tracker->history.n; i++) {
+        const struct alert_event *event = recent_events_at(&tracker->history, i);
         bool is_too_old = event->wall_us + ALERT_RETENTION_MS * 1000 < wall_us;
         if (event->service == NULL || is_too_old || is_registered(tracker, event))
             continue;
@@ -697,7 +650,7 @@ static void recall_vanished(struct alert_tracker *tracker, uint64_t wall_us)
             struct alert_update update = {*event, .skips_history = true, .is_unregistered = true,
                                           .is_cluster_wide = true};
             if (is_lost_or_down)
-                update_alert(tracker, &update);
+                update_alert(tracker, alert, &update);
         } else if (alert->change <= changes_before) { /* It comes from a notifier's saved state. */
             alert->left_without_deregistering = is_lost_or_down;
         } else if (!is_lost_or_down) {
@@ -710,13 +663,13 @@ static void recall_vanished(struct alert_tracker *tracker, uint64_t wall_us)
 /* Counts the crashes in the history, so that a loop continues. Skips those that this process has counted. */
 static void recall_crashes(struct alert_tracker *tracker)
 {
-    for (uint32_t i = 0; i < tracker->n_events; i++) {
-        const struct alert_event *event = history_at(tracker, i);
+    for (uint32_t i = 0; i < tracker->history.n; i++) {
+        const struct alert_event *event = recent_events_at(&tracker->history, i);
         if (event->kind != ALERT_CRASHED)
             continue;
         struct alert *alert = alerts_find(&tracker->alerts, event->service, event->subject);
         if (alert != NULL && event->wall_us > alert->last_crash_us)
-            note_crash(&tracker->alerts, alert, event->wall_us);
+            note_crash(&tracker->alerts, alert, count_crashes(alert, event->wall_us), event->wall_us);
     }
 }
 
