@@ -48,6 +48,31 @@ char *clock_format(uint64_t wall_us, enum clock_form form, char out[CLOCK_TEXT_M
     return out;
 }
 
+double clock_parse_iso(const char *text)
+{
+    int year, month, day, hour, minute, zone_hours, zone_minutes;
+    double seconds;
+    char zone_sign;
+    int n_fields = sscanf(text, "%4d-%2d-%2dT%2d:%2d:%lf%c%2d:%2d", &year, &month, &day, &hour, &minute, &seconds,
+                          &zone_sign, &zone_hours, &zone_minutes);
+    bool is_utc = n_fields == 7 && zone_sign == 'Z';
+    bool has_offset = n_fields == 9;
+    if (!is_utc && !has_offset)
+        return 0;
+    if (year < 1970 || month < 1 || month > 12)
+        return 0;
+
+    double days = day - 1;
+    unsigned n_months = (unsigned)(12 * (year - 1970) + month - 1);
+    for (unsigned i = 0; i < n_months; i++)
+        days += days_in_month(1970 + i / 12, i % 12);
+    double local_s = DAY_S * days + 3600 * hour + 60 * minute + seconds;
+    if (is_utc)
+        return local_s;
+    int offset_s = 3600 * zone_hours + 60 * zone_minutes;
+    return zone_sign == '-' ? local_s + offset_s : local_s - offset_s;
+}
+
 void lease_clock_init(struct lease_clock *c, uint64_t mono_ms)
 {
     c->now_ms = mono_ms;

@@ -6,6 +6,7 @@
 #include <strings.h>
 
 #include "agent/container/objects.h"
+#include "base/clock.h"
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
@@ -137,50 +138,6 @@ uint64_t api_summary_hash(const json_t *summary)
     return hash | 1;
 }
 
-/* Reads `n` digits at *at and advances past them and one separator. Returns -1 if there are fewer. */
-static int read_field(const char **at, int n)
-{
-    int value = 0;
-    for (int i = 0; i < n; i++, (*at)++) {
-        if (!ascii_is_digit(**at))
-            return -1;
-        value = 10 * value + (**at - '0');
-    }
-    if (**at != '\0')
-        (*at)++;
-    return value;
-}
-
-static int days_since_1970(int year, int month, int day)
-{
-    static const int days_before[] = {0, 31, 59, 90, 120, 151, 181, 212, 243, 273, 304, 334};
-    int last_february = month > 2 ? year : year - 1;
-    int leap_days = last_february / 4 - last_february / 100 + last_february / 400;
-    int leap_days_before_1970 = 477;
-    return 365 * (year - 1970) + leap_days - leap_days_before_1970 + days_before[month - 1] + day - 1;
-}
-
-/* Reads a time of RFC 3339, such as 2026-01-31T23:59:59.25+01:00. Returns Unix time, or 0 if it is malformed. */
-static double read_time(const char *at)
-{
-    int year = read_field(&at, 4);
-    int month = read_field(&at, 2);
-    int day = read_field(&at, 2);
-    int hour = read_field(&at, 2);
-    int minute = read_field(&at, 2);
-    bool is_date_valid = year >= 1970 && month >= 1 && month <= 12;
-    if (!is_date_valid || minute < 0)
-        return 0;
-    char *zone;
-    double time_s = 86400.0 * days_since_1970(year, month, day) + 3600 * hour + 60 * minute + strtod(at, &zone);
-    if (*zone != '+' && *zone != '-')
-        return time_s;
-    at = zone + 1;
-    int offset_s = 3600 * read_field(&at, 2);
-    offset_s += 60 * read_field(&at, 2);
-    return *zone == '+' ? time_s - offset_s : time_s + offset_s;
-}
-
 /* The output of the HEALTHCHECK is left out, because it may hold secrets. */
 static void read_health(const json_t *state, struct api_state *out)
 {
@@ -228,7 +185,7 @@ struct api_state api_read_state(const json_t *container)
         .is_removing = strcmp(status, "removing") == 0,
         .is_auto_removed = json_is_true(object_child(container, "HostConfig", "AutoRemove")),
         .exit_status = read_exit_status(json_object_get(state, "ExitCode")),
-        .started_s = read_time(object_text(state, "StartedAt")),
+        .started_s = clock_parse_iso(object_text(state, "StartedAt")),
         .stop_signal = read_signal(object_text(config, "StopSignal")),
         .stop_timeout_s = read_stop_timeout(json_object_get(config, "StopTimeout")),
     };
