@@ -26,7 +26,7 @@ LINES = [
     "config apply sample[.json]", "config show sample[]", "token create ci read=web adm[in]", "notify t[est]",
     "doctor --root fol[der]", "run --port 1 -- rollcall-clu[ster]", "cluster inv[ite]",
     "cluster invite --with[-ca-key]", "cluster invite --ho[st]", "cluster ca sw[itch]", "status regis[try]",
-    "set web --answer=ba[lanced]", "run --service=we[b]",
+    "set web --answer=ba[lanced]", "run --service=we[b]", "cluster join sample[.json]", "cluster ca add []",
 ]
 
 
