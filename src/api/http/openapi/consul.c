@@ -81,7 +81,7 @@ const struct api_type api_consul_types[] = {
         {"Status", "ConsulStatus", NULL},
         {"Output", "optional string", NULL})},
     {"CatalogRegistration", "Needs a Service, or checks of a service that is already registered.",
-     .shared = catalog_request, .members = API_MEMBERS(
+     .needs_any = "Service Check Checks", .shared = catalog_request, .members = API_MEMBERS(
         {"Address", "optional string", "The address of the node."},
         {"NodeMeta", "optional map of string", NULL},
         {"SkipNodeUpdate", "optional boolean", "An existing node keeps its address and metadata."},

@@ -384,6 +384,26 @@ static void add_required(struct json *j, const struct api_type *t)
         http_filter_rewind(j, &mark);
 }
 
+/* Requires at least one of the members. The double negation hides "anyOf" from client generators, which would turn the
+ * type into a union. */
+static void add_needs_any(struct json *j, const char *names)
+{
+    char name[SCHEMA_WORD_SIZE];
+    json_open(j, "not", '{');
+    json_open(j, "not", '{');
+    json_open(j, "anyOf", '[');
+    while (schema_take_word(&names, name)) {
+        json_open(j, NULL, '{');
+        json_open(j, "required", '[');
+        json_text(j, NULL, name);
+        json_close(j, ']');
+        json_close(j, '}');
+    }
+    json_close(j, ']');
+    json_close(j, '}');
+    json_close(j, '}');
+}
+
 static void add_definition(struct json *j, const struct api_type *t)
 {
     if (t->alias != NULL) {
@@ -394,6 +414,8 @@ static void add_definition(struct json *j, const struct api_type *t)
         json_text(j, "type", "object");
         add_properties(j, t);
         add_required(j, t);
+        if (t->needs_any != NULL)
+            add_needs_any(j, t->needs_any);
         if (t->is_closed)
             json_bool(j, "additionalProperties", false);
     }

@@ -42,6 +42,7 @@ struct api_type {
     const struct field_table *fields; /* the decoder of a request; all its members are optional */
     bool has_attributes;              /* ATTRIBUTE_TABLE, as attribute_write shows it */
     const char *omitted;              /* separated by spaces; may be NULL */
+    const char *needs_any;            /* optional members of which one must be present, like `omitted` */
     bool is_closed;                   /* The server rejects unknown members. */
 };
 extern const struct api_type api_native_types[]; /* native.c */

@@ -328,6 +328,15 @@ def test_unsupported_members_are_rejected(api):
         api.send(REGISTER, {"Name": "web", **members}, 400)
 
 
+def test_catalog_registration_needs_a_service_or_a_check(api):
+    validator = api.validator(api.body_schema("PUT", "/v1/catalog/register"), is_strict=False)
+    node = {"Node": "far", "Address": "127.0.0.1"}
+    for members, status in (({}, 400), ({"Service": CATALOG_SERVICE}, 200), ({"Check": CATALOG_CHECK}, 200),
+                            ({"Checks": [CATALOG_CHECK]}, 200)):
+        assert validator.is_valid({**node, **members}) == (status == 200), members
+        api.send("PUT /v1/catalog/register", {**node, **members}, status)
+
+
 def test_other_forms_are_accepted(api):
     """These are the exceptions that the document's description names."""
     for body in ({"name": "web", "enable_tag_override": True}, {"Name": "web", "Port": "80"},
