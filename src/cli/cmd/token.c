@@ -7,6 +7,7 @@
 #include "cli/cmd/table.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
+#include "client/cmdline/synonyms.h"
 #include "cli/token/token.h"
 
 enum { KEY_OUTPUT = 1, KEY_REPLACE, KEY_YES, KEY_FILE };
@@ -206,6 +207,13 @@ static int create(struct cli *cli, const struct args *a, struct token_args *args
 
 /* ── the command line ── */
 
+static const struct synonyms operation_synonyms[] = {
+    {"create", {"add", "new", "generate"}},
+    {"list", {"ls", "show", "get"}},
+    {"revoke", {"rm", "remove", "delete", "del"}},
+    {NULL, {NULL}},
+};
+
 static void parse_options(struct cli *cli, struct args *a, struct token_args *out)
 {
     const struct arg_row *option;
@@ -238,5 +246,8 @@ int cli_cmd_token(struct cli *cli, struct args *a)
         return a->n_operands == 1 ? list(cli) : cli_usage(cli, "list takes no argument");
     if (strcmp(operation, "revoke") == 0)
         return a->n_operands == 2 ? revoke_stored(cli, &args) : cli_usage(cli, "revoke needs one name");
+    for (const struct synonyms *row = operation_synonyms; row->meaning != NULL; row++)
+        if (synonyms_include(row, operation))
+            return cli_usage(cli, "unknown operation \"%s\"; did you mean \"%s\"?", operation, row->meaning);
     return cli_usage(cli, "unknown operation \"%s\"", operation);
 }

@@ -5,6 +5,7 @@
 #include <getopt.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/must.h"
 #include "client/cmdline/synonyms.h"
@@ -60,12 +61,29 @@ static void add_rows(struct getopt_table *t, const struct arg_row *rows)
     }
 }
 
+/* Returns the operand of `usage` that `name`, the name of an unknown option, stands for, or NULL. */
+static const char *find_operand(const char *usage, const char *name)
+{
+    static const char *const operands[] = {"SERVICE", "ADDRESS", "PORT", NULL};
+    size_t len = strcspn(name, "=");
+    for (const char *const *operand = operands; usage != NULL && *operand != NULL; operand++) {
+        bool is_named = strlen(*operand) == len && strncasecmp(*operand, name, len) == 0;
+        if (is_named && strstr(usage, *operand) != NULL)
+            return *operand;
+    }
+    return NULL;
+}
+
 /* Prints that `word` is an unknown option, with any similar one. Sets a->failed and returns NULL. */
 static const struct arg_row *fail_unknown(struct args *a, const char *word)
 {
-    const char *suggestion = suggest_option(word + strspn(word, "-"), a->options);
+    const char *name = word + strspn(word, "-");
+    const char *suggestion = suggest_option(name, a->options);
+    const char *operand = find_operand(a->usage, name);
     if (suggestion != NULL)
         fprintf(stderr, "rollcall: unknown option %s; did you mean --%s?\n", word, suggestion);
+    else if (operand != NULL)
+        fprintf(stderr, "rollcall: unknown option %s; give %s without an option name: %s\n", word, operand, a->usage);
     else if (a->usage != NULL)
         fprintf(stderr, "rollcall: unknown option %s; expected %s\n", word, a->usage);
     else

@@ -184,7 +184,7 @@ int notify_request_silence(struct notify *n, struct registry *r, const struct si
     const char *actor = request->client->actor;
     struct notify_silence silence = {.service = request->service, .note = request->note != NULL ? request->note : ""};
     uint64_t duration_ms;
-    int rc = duration_parse(request->duration, &duration_ms);
+    int rc = duration_parse_compound(request->duration, &duration_ms);
     if (rc != 0 || duration_ms > SILENCE_MS_MAX)
         return err_set(e, ERR_BADARG,
                        "invalid duration \"%.32s\": expected at most a year, such as 2h; 0 ends a silence",

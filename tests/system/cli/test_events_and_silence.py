@@ -42,6 +42,12 @@ def test_silence_over_http(server):
     assert json.loads(http_request(s, "PUT", "/v1/silences/db-*?duration=0")[2]) == []
 
 
+def test_silence_of_a_compound_duration(server):
+    s = server()
+    assert http_request(s, "PUT", "/v1/silences/web?duration=1h30m")[0] == 200
+    assert re.search(r"web +1h(30|29)m", s.cli("silence").stdout)
+
+
 def test_silence(server):
     s = server()
     assert s.cli("silence").stderr == "no active silences\n"

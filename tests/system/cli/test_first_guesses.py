@@ -185,7 +185,7 @@ def test_words_of_other_tools_name_ours(server):
         "unregister": "deregister", "unregster": "deregister", "rm": "deregister", "dereg": "deregister", "list": "ls",
         "PS": "ls", "get": "ls", "members": "status cluster", "version": "--version", "undrain": "drain --off",
         "unsilence": "silence SERVICE 0", "logs": "events", "REGISTER": "register", "help list": "ls",
-        "restart": "systemctl restart rollcalld",
+        "restart": "systemctl restart rollcalld", "token ls": "list", "token rm ci": "revoke",
     }.items():
         fails(s, line, USAGE, f'did you mean "{meant}"?')
     for line, meant in {
@@ -195,6 +195,9 @@ def test_words_of_other_tools_name_ours(server):
     }.items():
         fails(s, line, USAGE, f"did you mean {meant}?")
     fails(s, "register --name web", USAGE, "--name; expected [--keep] [OPTIONS] SERVICE [ADDRESS] PORT")
+    fails(s, "register web --port 80", USAGE, "give PORT without an option name")
+    fails(s, "register --service=web 80", USAGE, "give SERVICE without an option name")
+    fails(s, "register --address 10.0.0.1 web 80", USAGE, "give ADDRESS without an option name")
     fails(s, "status cluster", REFUSED, "this server is standalone")
     fails(s, "status web", REFUSED, "rollcall ls SERVICE")
     fails(s, "-s http://127.0.0.1:8500 ls", USAGE, "host:port")
