@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/text/ascii.h"
+#include "base/text/number.h"
 
 /* In descending order, because duration_format uses the first unit that divides the value. */
 static const struct duration_unit {
@@ -33,20 +34,13 @@ static uint64_t unit_ms(const char *name)
 
 int duration_parse(const char *text, uint64_t *ms)
 {
-    uint64_t n = 0;
-    const char *p = text;
-    for (; ascii_is_digit(*p); p++) {
-        if (__builtin_mul_overflow(n, UINT64_C(10), &n))
-            return ERR_BADARG;
-        if (__builtin_add_overflow(n, (uint64_t)(*p - '0'), &n))
-            return ERR_BADARG;
-    }
-    uint64_t unit = unit_ms(p);
-    if (p == text || unit == 0)
+    uint64_t n;
+    if (!number_scan(&text, UINT64_MAX, &n))
         return ERR_BADARG;
-    if (__builtin_mul_overflow(n, unit, &n))
+    uint64_t unit = unit_ms(text);
+    if (unit == 0 || n > UINT64_MAX / unit)
         return ERR_BADARG;
-    *ms = n;
+    *ms = n * unit;
     return 0;
 }
 

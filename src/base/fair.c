@@ -89,10 +89,11 @@ void fair_remove(struct fair_share *s, struct list *item)
  * administrators seven eighths. */
 static int64_t token_limit(const struct fair_queue *q, const struct fair_share *token)
 {
-    int64_t left = (int64_t)q->limit - (q->root.running - token->running);
-    if (token->is_admin)
-        return left - left / 8;
-    return left - left / 2;
+    int64_t n_others = q->root.running - token->running;
+    if (!token->is_admin)
+        return fair_half(q->limit, n_others);
+    int64_t left = q->limit - n_others;
+    return left - left / 8;
 }
 
 /* Apart from the token's limit, a service may take three quarters of the slots that the token's other services leave

@@ -2,8 +2,8 @@
 #include "base/size.h"
 
 #include <ctype.h>
-#include <errno.h>
-#include <stdlib.h>
+
+#include "base/text/number.h"
 
 /* Returns the factor that a suffix stands for, or 1 if `letter` is not a suffix. */
 static uint64_t unit_of(char letter)
@@ -22,15 +22,13 @@ static uint64_t unit_of(char letter)
 
 int size_parse(const char *text, uint64_t *bytes)
 {
-    if (text[0] < '0' || text[0] > '9') /* strtoull would also accept white space and a sign. */
+    uint64_t n;
+    if (!number_scan(&text, UINT64_MAX, &n))
         return ERR_BADARG;
-    char *end;
-    errno = 0;
-    uint64_t n = strtoull(text, &end, 10);
-    uint64_t unit = unit_of(*end);
+    uint64_t unit = unit_of(*text);
     if (unit != 1)
-        end++;
-    if (errno != 0 || *end != '\0' || n > UINT64_MAX / unit)
+        text++;
+    if (*text != '\0' || n > UINT64_MAX / unit)
         return ERR_BADARG;
     *bytes = n * unit;
     return 0;

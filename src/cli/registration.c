@@ -57,7 +57,7 @@ void registration_set_service(struct registration *r, char *name)
 
 int registration_set_endpoint(const struct cli *cli, struct registration *r, const char *address, const char *port)
 {
-    if (address == NULL && port != NULL && !endpoint_is_port(port)) {
+    if (address == NULL && port != NULL && !number_is_digits(port)) {
         address = port;
         port = NULL;
     }

@@ -22,7 +22,9 @@
 #include <unistd.h>
 
 #include "base/io/clock.h"
+#include "base/io/file.h"
 #include "base/minmax.h"
+#include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "platform/net/tls.h"
 #include "api/resp/version.h"
@@ -215,33 +217,10 @@ static void server_at(const char *list, size_t number, char out[SERVER_MAX])
     out[len] = '\0';
 }
 
-/* Splits "host:port", "[v6]:port", or a host or IPv6 address without a port. Returns the port, or NULL if invalid. */
-static const char *split_server(const char *server, char host[NI_MAXHOST])
+static bool split_server(const char *server, struct host_port *out)
 {
-    const char *port = CLIENT_DEFAULT_PORT;
-    const char *end = server + strlen(server);
-    const char *colon = strchr(server, ':');
-    if (strstr(server, "://") != NULL) /* a URL, as for Consul or Redis */
-        return NULL;
-    if (server[0] == '[') {
-        server++;
-        end = strchr(server, ']');
-        if (end == NULL)
-            return NULL;
-        if (end[1] == ':')
-            port = end + 2;
-        else if (end[1] != '\0')
-            return NULL;
-    } else if (colon != NULL && colon == strrchr(server, ':')) { /* An IPv6 address has several colons. */
-        end = colon;
-        port = colon + 1;
-    }
-    size_t len = (size_t)(end - server);
-    if (len == 0 || len >= NI_MAXHOST)
-        return NULL;
-    memcpy(host, server, len);
-    host[len] = '\0';
-    return port;
+    bool is_url = strstr(server, "://") != NULL; /* as for Consul or Redis */
+    return !is_url && host_port_split(server, CLIENT_DEFAULT_PORT, out) && out->host[0] != '\0';
 }
 
 /* Returns the path of "unix:/path" or "/path", or NULL for a TCP address. */
@@ -255,18 +234,16 @@ static const char *unix_path_of(const char *server)
 
 static bool is_same_server(const char *a, const char *b)
 {
-    char host_a[NI_MAXHOST], host_b[NI_MAXHOST];
+    struct host_port parts_a, parts_b;
     const char *path_a = unix_path_of(a);
     const char *path_b = unix_path_of(b);
     if (path_a != NULL && path_b != NULL)
         return strcmp(path_a, path_b) == 0;
     if (path_a != NULL || path_b != NULL)
         return false;
-    const char *port_a = split_server(a, host_a);
-    const char *port_b = split_server(b, host_b);
-    if (port_a == NULL || port_b == NULL)
+    if (!split_server(a, &parts_a) || !split_server(b, &parts_b))
         return false;
-    return strcasecmp(host_a, host_b) == 0 && strcmp(port_a, port_b) == 0;
+    return strcasecmp(parts_a.host, parts_b.host) == 0 && strcmp(parts_a.port, parts_b.port) == 0;
 }
 
 static bool is_listed(const char *server, const char *list)
@@ -291,17 +268,16 @@ bool client_servers_are_among(const char *servers, const char *listed)
     return true;
 }
 
-/* Connects to "unix:/path", "/path" or a TCP address, and returns the descriptor or a negative error code. Sets `host`
+/* Connects to "unix:/path", "/path" or a TCP address, and returns the descriptor or a negative error code. Sets `to`
  * unless the server is a Unix socket. */
-static int connect_server(const char *server, char host[NI_MAXHOST], struct client_wait *w, struct err *e)
+static int connect_server(const char *server, struct host_port *to, struct client_wait *w, struct err *e)
 {
     const char *path = unix_path_of(server);
     if (path != NULL)
         return connect_unix(path, w, e);
-    const char *port = split_server(server, host);
-    if (port == NULL)
+    if (!split_server(server, to))
         return err_set(e, ERR_BADARG, "expected host:port, [v6]:port or unix:/path");
-    return connect_host(host, port, w, e);
+    return connect_host(to->host, to->port, w, e);
 }
 
 /* ── connection lifecycle ── */
@@ -342,16 +318,11 @@ void client_failover(struct client *c)
 /* Reads the first line of a file, without its line ending. Returns 0, or ERR_BADARG if it is unreadable or empty. */
 static int password_read(const char *path, char out[PASSWORD_MAX], struct err *e)
 {
-    FILE *file = fopen(path, "re");
-    if (file == NULL)
-        return err_set(e, ERR_BADARG, "cannot read the token file %s: %s", path, strerror(errno));
-    bool has_line = fgets(out, PASSWORD_MAX, file) != NULL;
-    const char *reason = ferror(file) ? strerror(errno) : "the file is empty";
-    fclose(file);
-    if (!has_line)
-        return err_set(e, ERR_BADARG, "cannot read the token file %s: %s", path, reason);
-    out[strcspn(out, "\r\n")] = '\0';
-    return 0;
+    ssize_t len = file_read_line(path, out, PASSWORD_MAX);
+    if (len > 0)
+        return 0;
+    const char *reason = len < 0 ? strerror(errno) : "its first line is empty";
+    return err_set(e, ERR_BADARG, "cannot read the token file %s: %s", path, reason);
 }
 
 /* Sends AUTH with the password from the password file. Returns 0, ERR_UNAVAILABLE from a node that has not loaded its
@@ -384,14 +355,14 @@ static int start_tls(struct client *c, struct tls *tls, const char *host, struct
 /* Connects the client to one server. Uses TLS unless `tls` is NULL or the server is a Unix socket. */
 static int open_one(struct client *c, const char *server, struct tls *tls, struct err *e)
 {
-    char host[NI_MAXHOST] = "";
-    int fd = connect_server(server, host, &c->wait, e);
+    struct host_port to = {.host = ""};
+    int fd = connect_server(server, &to, &c->wait, e);
     if (fd < 0)
         return fd;
     c->fd = fd;
-    if (tls == NULL || host[0] == '\0')
+    if (tls == NULL || to.host[0] == '\0')
         return 0;
-    int rc = start_tls(c, tls, host, e);
+    int rc = start_tls(c, tls, to.host, e);
     if (rc == 0)
         return 0;
     client_close(c);
@@ -530,13 +501,12 @@ int client_open(struct client *c, struct err *e)
  * been received, and the TCP port is not the default. Otherwise returns "". */
 static const char *port_hint(const struct client *c, const char *server)
 {
-    char host[NI_MAXHOST];
+    struct host_port to;
     bool has_received = c->source.end > 0;
     bool is_unix = strchr(server, '/') != NULL;
     if (has_received || is_unix)
         return "";
-    const char *port = split_server(server, host);
-    if (port == NULL || strcmp(port, CLIENT_DEFAULT_PORT) == 0)
+    if (!split_server(server, &to) || strcmp(to.port, CLIENT_DEFAULT_PORT) == 0)
         return "";
     return "; check that this is the registration port (default: " CLIENT_DEFAULT_PORT ")";
 }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/hash.h"
 #include "base/minmax.h"
 
@@ -80,13 +81,12 @@ uint64_t context_schedule_in(struct cluster_context *ctx, uint64_t ms)
 
 uint64_t context_jitter(struct cluster_context *ctx, uint64_t ms)
 {
-    return ms / 2 + rng_below(&ctx->rng, (uint32_t)ms + 1);
+    return backoff_jitter(&ctx->rng, ms);
 }
 
 void retry_later(struct cluster_context *ctx, struct retry *r)
 {
-    uint32_t longer_ms = MAX(2 * r->wait_ms, RETRY_MIN_MS);
-    r->wait_ms = MIN(longer_ms, RETRY_MAX_MS);
+    r->wait_ms = backoff_double(r->wait_ms, RETRY_MIN_MS, RETRY_MAX_MS);
     r->at_ms = context_schedule_in(ctx, context_jitter(ctx, r->wait_ms));
 }
 

@@ -6,6 +6,8 @@
 
 #include <string.h>
 
+#include "base/text/number.h"
+
 #define DIGITS_MAX 20 /* Maximum decimal digits of a uint64_t. */
 
 static void write_number(uint64_t n, struct buf *out)
@@ -40,24 +42,6 @@ void fields_format(const struct record_field *rows, size_t n, const void *from, 
             buf_puts(out, text);
         buf_putc(out, '\n');
     }
-}
-
-/* Parses a decimal number. Returns false if `text` is anything else, or if the number does not fit. */
-static bool read_number(const char *text, uint64_t *out)
-{
-    uint64_t n = 0;
-    if (*text == '\0')
-        return false;
-    for (; *text != '\0'; text++) {
-        if (*text < '0' || *text > '9')
-            return false;
-        uint64_t digit = (uint64_t)(*text - '0');
-        if (n > (UINT64_MAX - digit) / 10)
-            return false;
-        n = n * 10 + digit;
-    }
-    *out = n;
-    return true;
 }
 
 /* Finds the row for a field name, or returns NULL. The search starts at index `*next`, the most likely match, and a
@@ -95,7 +79,7 @@ static int store_value(const struct record_field *row, const char *value, void *
         memcpy(member, &value, sizeof(value));
         return 0;
     }
-    if (!read_number(value, &number))
+    if (!number_parse(value, 0, UINT64_MAX, &number))
         return err_set(e, ERR_FORMAT, "invalid %s \"%.32s\": expected a number", row->name, value);
     memcpy(member, &number, sizeof(number));
     return 0;

@@ -5,13 +5,13 @@
 #include "daemon/args.h"
 
 #include <ctype.h>
-#include <errno.h>
 #include <getopt.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "base/text/number.h"
 #include "daemon/schema.h"
 
 struct row {
@@ -130,11 +130,8 @@ static int add_variable(struct options *o, const char *variable, struct err *e)
 /* Parses the positive argument of rows[row]. `expected` describes it in the error. */
 static int parse_number(size_t row, const char *text, const char *expected, int *out, struct err *e)
 {
-    char *end;
-    errno = 0;
-    long n = strtol(text, &end, 10);
-    bool is_number = errno == 0 && end != text && *end == '\0';
-    if (!is_number || n < 1 || n > INT_MAX)
+    uint64_t n;
+    if (!number_parse(text, 1, INT_MAX, &n))
         return err_set(e, ERR_BADARG, "invalid --%s \"%s\": expected %s", rows[row].name, text, expected);
     *out = (int)n;
     return 0;

@@ -11,8 +11,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
 
+#include "base/io/file.h"
 #include "base/log.h"
 #include "platform/config/io/file.h"
 #include "daemon/shared.h"
@@ -31,28 +31,17 @@ static void copy_path(const struct config *c, char out[PATH_MAX])
         snprintf(out, PATH_MAX, "%s/shared-settings-%s", c->server.state_dir, etcd_config(c)->node);
 }
 
-/* Returns the length of the file, or a negative number. Root reads it from a directory of the server's user, so it must
- * not follow a link or wait for a pipe. */
-static ssize_t file_read(const char *path, char *out, size_t cap)
-{
-    int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
-    if (fd < 0)
-        return -1;
-    ssize_t len = read(fd, out, cap);
-    close(fd);
-    return len;
-}
-
 static struct shared_text *copy_read(const struct config *c)
 {
     char path[PATH_MAX];
     struct shared_text *copy = NULL;
     struct err e;
-    char *text = malloc(SETTING_VALUE_MAX);
+    char *text = malloc(SETTING_VALUE_MAX + 1);
     if (text == NULL)
         return NULL;
     copy_path(c, path);
-    ssize_t len = file_read(path, text, SETTING_VALUE_MAX);
+    /* Root reads it from a directory of the server's user, so it must not follow a link or wait for a pipe. */
+    ssize_t len = file_read_start(path, O_NOFOLLOW | O_NONBLOCK, text, SETTING_VALUE_MAX + 1);
     const struct registry_setting setting = {SETTING_CONFIG, SHARED_CONFIG_KEY, text, (size_t)len};
     if (len > 0 && shared_text_new(c->schema, &setting, &copy, &e) != 0)
         log_event(LOG_LEVEL_WARN, "shared_copy_ignored", "file", path, "impact",
@@ -77,33 +66,14 @@ struct shared_text *shared_copy_load(struct config_source *src)
     return copy;
 }
 
-/* Replaces the file atomically. It is not synced, because the control thread must not wait for the disk. Returns false,
- * with errno set, on failure. */
-static bool file_write(const char *path, const char *text)
-{
-    char temporary[PATH_MAX + sizeof(".XXXXXX")];
-    snprintf(temporary, sizeof(temporary), "%s.XXXXXX", path);
-    int fd = mkostemp(temporary, O_CLOEXEC); /* Only the owner can read it. */
-    if (fd < 0)
-        return false;
-    errno = ENOSPC; /* for a short write */
-    bool is_written = write(fd, text, strlen(text)) == (ssize_t)strlen(text);
-    close(fd);
-    if (is_written && rename(temporary, path) == 0)
-        return true;
-    int error = errno;
-    (void)unlink(temporary);
-    errno = error;
-    return false;
-}
-
 void shared_copy_save(const struct config *c, const struct shared_text *shared)
 {
     char path[PATH_MAX];
     if (c->is_dev)
         return;
     copy_path(c, path);
-    if (!file_write(path, shared->text))
+    /* The control thread must not wait for the disk. */
+    if (file_replace(path, shared->text, strlen(shared->text), 0600, FILE_NO_SYNC) != 0)
         log_event(LOG_LEVEL_WARN, "shared_copy_not_saved", "file", path, "reason", strerror(errno), "impact",
                   "after a restart, the shared settings take effect only once the store is loaded", NULL);
 }

@@ -9,6 +9,7 @@
 
 #include "base/must.h"
 #include "base/text/ascii.h"
+#include "base/text/number.h"
 
 /* Decodes the character or escape sequence at *at and advances past it. Returns -1 for an invalid escape. */
 static int next_byte(const char **at)
@@ -24,11 +25,11 @@ static int next_byte(const char **at)
         *at = p + 2;
         return (unsigned char)p[1];
     }
-    if (!ascii_is_digit(p[2]) || !ascii_is_digit(p[3]))
+    uint64_t value;
+    if (!number_parse_bytes(p + 1, 3, 0, UINT8_MAX, &value))
         return -1;
-    int value = (p[1] - '0') * 100 + (p[2] - '0') * 10 + (p[3] - '0');
     *at = p + 4;
-    return value <= 255 ? value : -1;
+    return (int)value;
 }
 
 /* Parses the label at *at into `wire`, with its length byte, and advances past the following dot. */

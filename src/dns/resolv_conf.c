@@ -5,6 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/number.h"
+
 #define DNS_PORT 53
 #define SPACES   " \t\r\n"
 
@@ -65,7 +67,7 @@ void resolv_conf_read_line(char *line, struct resolv_conf *r)
     } else if (strcmp(key, "options") == 0) {
         for (; word != NULL; word = strtok_r(NULL, SPACES, &rest))
             if (strncmp(word, "ndots:", 6) == 0)
-                r->ndots = (unsigned)strtoul(word + 6, NULL, 10);
+                r->ndots = (unsigned)number_at_start(word + 6);
     }
 }
 

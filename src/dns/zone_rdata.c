@@ -13,6 +13,7 @@
 
 #include "base/minmax.h"
 #include "base/text/ascii.h"
+#include "base/text/number.h"
 #include "dns/proto.h"
 #include "dns/wire.h"
 #include "dns/zone_type.h"
@@ -73,7 +74,7 @@ int zone_type_parse(const struct zone_word *w, uint16_t *type, struct err *e)
     const size_t prefix_len = strlen("TYPE");
     if (strncasecmp(text, "TYPE", prefix_len) == 0) {
         const struct zone_word digits = {w->at + prefix_len, w->len - prefix_len};
-        if (zone_word_number(&digits, UINT16_MAX, &number) != 0)
+        if (!number_parse_bytes(digits.at, digits.len, 0, UINT16_MAX, &number))
             return err_set(e, ERR_FORMAT, "invalid record type '%.*s': expected TYPE1 to TYPE65535", WORD_ARGS(w));
     } else {
         number = zone_type_by_name(text);
@@ -197,7 +198,7 @@ static int read_word(struct rdata_parser *p, ldns_rdf_type field, struct zone_wo
 static int check_number(struct rdata_parser *p, struct zone_word w, uint64_t max)
 {
     uint64_t number;
-    if (zone_word_number(&w, max, &number) != 0)
+    if (!number_parse_bytes(w.at, w.len, 0, max, &number))
         return FIELD_ERROR(p, "invalid number '%.*s': expected 0 to %llu", WORD_ARGS(&w), (unsigned long long)max);
     return 0;
 }
@@ -562,7 +563,7 @@ static int read_generic(struct rdata_parser *p)
 {
     uint64_t len;
     next_word(p); /* A missing word is empty, which is not a number. */
-    if (zone_word_number(&p->word, RDATA_MAX, &len) != 0)
+    if (!number_parse_bytes(p->word.at, p->word.len, 0, RDATA_MAX, &len))
         return FIELD_ERROR(p, "\\# must be followed by the RDATA length, 0 to 65535");
     int rc = read_hex(p, p->at);
     if (rc == 0 && p->out->len != len)

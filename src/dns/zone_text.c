@@ -9,6 +9,7 @@
 #include <strings.h>
 
 #include "base/text/ascii.h"
+#include "base/text/number.h"
 
 void zone_text_init(struct zone_text *t, const char *text, size_t len)
 {
@@ -202,20 +203,6 @@ bool zone_word_is(const struct zone_word *w, const char *text)
     return strlen(text) == w->len && strncasecmp(w->at, text, w->len) == 0;
 }
 
-int zone_word_number(const struct zone_word *w, uint64_t max, uint64_t *out)
-{
-    uint64_t n = 0;
-    for (size_t i = 0; i < w->len; i++) {
-        if (!ascii_is_digit(w->at[i]))
-            return ERR_BADARG;
-        n = n * 10 + (uint64_t)(w->at[i] - '0');
-        if (n > max)
-            return ERR_BADARG;
-    }
-    *out = n;
-    return w->len > 0 ? 0 : ERR_BADARG;
-}
-
 /* Returns the number of seconds for a TTL unit letter, or 0 if the letter is not a unit. */
 static uint64_t ttl_unit_s(char c)
 {
@@ -244,7 +231,7 @@ int zone_word_ttl(const struct zone_word *w, uint32_t *ttl_s)
         while (i + digits.len < w->len && ascii_is_digit(w->at[i + digits.len]))
             digits.len++;
         uint64_t n;
-        if (zone_word_number(&digits, UINT32_MAX, &n) != 0)
+        if (!number_parse_bytes(digits.at, digits.len, 0, UINT32_MAX, &n))
             return ERR_BADARG;
         i += digits.len;
         uint64_t unit_s = 1; /* The last number may lack a unit. */

@@ -45,7 +45,5 @@ bool zone_word_next(const char **at, struct zone_word *w);
 bool zone_word_is(const struct zone_word *w, const char *text); /* Case-insensitive comparison. */
 /* Parses a TTL such as "300" or "1h30m" (units w, d, h, m, s). Returns ERR_BADARG if it is invalid or above 2^32-1. */
 int zone_word_ttl(const struct zone_word *w, uint32_t *ttl_s) MUST_CHECK;
-/* Parses an unsigned decimal number. Returns ERR_BADARG if it is invalid or above `max`. */
-int zone_word_number(const struct zone_word *w, uint64_t max, uint64_t *out) MUST_CHECK;
 
 #endif

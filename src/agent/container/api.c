@@ -9,7 +9,7 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/minmax.h"
-#include "base/text/ascii.h"
+#include "base/text/number.h"
 
 #define ID_DIGITS_MIN          12
 #define ID_DIGITS_MAX          64
@@ -27,16 +27,6 @@ static const char *after(const char *text, const char *prefix)
     return strncasecmp(text, prefix, len) == 0 ? text + len : NULL;
 }
 
-/* Returns the number that `text` consists of, or 0 if it is NULL, no number or above `max`. */
-static unsigned read_number(const char *text, unsigned max)
-{
-    if (text == NULL || !ascii_is_digit(*text))
-        return 0;
-    char *end;
-    unsigned long n = strtoul(text, &end, 10);
-    return *end == '\0' && n <= max ? (unsigned)n : 0;
-}
-
 bool api_id_is_valid(const char *id)
 {
     const char *digits = after(id, "sha256:");
@@ -48,8 +38,8 @@ bool api_id_is_valid(const char *id)
 
 bool api_read_version(const json_t *response, struct api_version *out)
 {
-    unsigned newest = read_number(after(object_text(response, "ApiVersion"), "1."), MINOR_MAX);
-    unsigned oldest = read_number(after(object_text(response, "MinAPIVersion"), "1."), MINOR_MAX);
+    unsigned newest = (unsigned)number_or(after(object_text(response, "ApiVersion"), "1."), MINOR_MAX, 0);
+    unsigned oldest = (unsigned)number_or(after(object_text(response, "MinAPIVersion"), "1."), MINOR_MAX, 0);
     const json_t *component = json_array_get(json_object_get(response, "Components"), 0);
     out->minor = MIN(newest, MAX(oldest, (unsigned)PREFERRED_MINOR));
     out->is_podman = after(object_text(component, "Name"), "Podman") != NULL;
@@ -71,8 +61,8 @@ static int read_signal(const char *text)
             return (int)i;
     const char *offset = after(name, "RTMIN+");
     if (offset != NULL)
-        return SIGNAL_RTMIN + (int)read_number(offset, SIGNAL_MAX - SIGNAL_RTMIN);
-    return (int)read_number(text, SIGNAL_MAX);
+        return SIGNAL_RTMIN + (int)number_or(offset, SIGNAL_MAX - SIGNAL_RTMIN, 0);
+    return (int)number_or(text, SIGNAL_MAX, 0);
 }
 
 static enum api_action read_action(const char *action)
@@ -109,7 +99,7 @@ bool api_read_event(const json_t *event, struct api_event *out)
     if (out->action == API_SIGNALED && !is_from_podman)
         out->signal = read_signal(object_text(attributes, "signal"));
     if (out->action == API_EXITED)
-        out->exit_status = (int)read_number(object_text(attributes, "exitCode"), UINT8_MAX);
+        out->exit_status = (int)number_or(object_text(attributes, "exitCode"), UINT8_MAX, 0);
     return api_id_is_valid(out->id);
 }
 

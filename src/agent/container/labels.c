@@ -3,13 +3,13 @@
 #include "agent/container/labels.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "agent/container/objects.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/nearest.h"
+#include "base/text/number.h"
 #include "base/xalloc.h"
 
 #define PREFIX         "rollcall."
@@ -19,13 +19,11 @@
 
 bool container_port_parse(const char *text, struct container_port *out)
 {
-    if (!ascii_is_digit(*text))
+    uint64_t number;
+    if (!number_scan(&text, UINT16_MAX, &number))
         return false;
-    char *protocol;
-    unsigned long number = strtoul(text, &protocol, 10);
-    *out = (struct container_port){.number = (uint16_t)number, .is_udp = strcmp(protocol, "/udp") == 0};
-    bool is_tcp = *protocol == '\0' || strcmp(protocol, "/tcp") == 0;
-    return number <= UINT16_MAX && (is_tcp || out->is_udp);
+    *out = (struct container_port){.number = (uint16_t)number, .is_udp = strcmp(text, "/udp") == 0};
+    return *text == '\0' || strcmp(text, "/tcp") == 0 || out->is_udp;
 }
 
 /* ── values ── */
@@ -83,11 +81,8 @@ static int read_tags(struct labels *l, const char *key, const char *value, struc
 
 static int read_weight(struct labels *l, const char *key, const char *value, struct err *e)
 {
-    char *end;
-    unsigned long weight = strtoul(value, &end, 10);
     l->weight = value;
-    bool is_number = ascii_is_digit(*value) && *end == '\0';
-    if (!is_number || weight == 0 || weight > UINT16_MAX)
+    if (number_or(value, UINT16_MAX, 0) == 0)
         return reject(key, value, "a number from 1 to 65535", e);
     return 0;
 }

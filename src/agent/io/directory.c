@@ -6,7 +6,6 @@
 #include "agent/io/directory.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +13,7 @@
 
 #include "agent/io/trust.h"
 #include "base/hash.h"
+#include "base/io/file.h"
 #include "base/list.h"
 #include "base/log.h"
 #include "base/map.h"
@@ -111,15 +111,9 @@ static bool is_read_by_server(const struct directory *d, const struct stat *st)
 /* Saves a valid file for an agent that finds it invalid at startup. */
 static void save_copy(const struct directory *d, const struct services_file *f)
 {
-    char path[PATH_MAX], temporary[PATH_MAX];
-    if (!join_path(d->copies, f->name, path) || !join_path(d->copies, ".new", temporary))
-        return;
-    int fd = open(temporary, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
-    bool is_saved = fd >= 0 && write(fd, f->text, f->len) == (ssize_t)f->len && rename(temporary, path) == 0;
-    if (!is_saved)
+    char path[PATH_MAX];
+    if (join_path(d->copies, f->name, path) && file_replace(path, f->text, f->len, 0600, FILE_NO_SYNC) != 0)
         log_event(LOG_LEVEL_WARN, "state_not_saved", "path", path, "reason", strerror(errno), NULL);
-    if (fd >= 0)
-        close(fd);
 }
 
 static void remove_copy(const struct directory *d, const char *name)

@@ -17,6 +17,7 @@
 
 #include "base/buf.h"
 #include "base/hash.h"
+#include "base/io/file.h"
 #include "base/log.h"
 
 #define LOCK_ATTEMPTS 40 /* A predecessor may still be exiting. */
@@ -55,13 +56,8 @@ static uint64_t hash_path(const char *path, uint64_t seed)
 
 uint64_t identity_find(const char *host_name, const char *services_path)
 {
-    char machine_id[64] = "";
-    FILE *file = fopen("/etc/machine-id", "re");
-    if (file != NULL) {
-        if (fgets(machine_id, sizeof(machine_id), file) == NULL)
-            machine_id[0] = '\0';
-        fclose(file);
-    }
+    char machine_id[64];
+    (void)file_read_start("/etc/machine-id", 0, machine_id, sizeof(machine_id));
     uint64_t hash = hash_bytes(machine_id, strlen(machine_id), geteuid());
     hash = hash_bytes(host_name, strlen(host_name), hash);
     return hash_path(services_path, hash);

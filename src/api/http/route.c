@@ -9,6 +9,7 @@
 
 #include "base/duration.h"
 #include "base/minmax.h"
+#include "base/text/number.h"
 #include "base/text/utf8.h"
 #include "api/http/consul/consul.h"
 #include "api/http/http.h"
@@ -16,10 +17,9 @@
 #include "api/http/origin.h"
 #include "api/http/routes.h"
 
-#define WAIT_DEFAULT_MS  (5 * 60 * 1000)
-#define WAIT_MAX_MS      (10 * 60 * 1000)
-#define INDEX_DIGITS_MAX 20
-#define JITTER_DIVISOR   16 /* extends each wait by up to 1/16, so that waits do not expire together */
+#define WAIT_DEFAULT_MS (5 * 60 * 1000)
+#define WAIT_MAX_MS     (10 * 60 * 1000)
+#define JITTER_DIVISOR  16 /* extends each wait by up to 1/16, so that waits do not expire together */
 
 const struct http_route *const http_routes[] = {http_consul_routes, http_api_routes, http_page_routes,
                                                 http_openapi_routes, NULL};
@@ -132,13 +132,9 @@ static bool read_index(const struct http_call *call, uint64_t *out)
 {
     const char *text = http_param(call, "index");
     *out = 0;
-    if (text == NULL || is_lua_exponent(text))
+    if (text == NULL || *text == '\0' || is_lua_exponent(text))
         return true;
-    size_t n_digits = strspn(text, "0123456789");
-    if (n_digits > INDEX_DIGITS_MAX || text[n_digits] != '\0')
-        return false;
-    *out = strtoull(text, NULL, 10);
-    return true;
+    return number_parse(text, 0, UINT64_MAX, out);
 }
 
 uint64_t http_client_index(const struct http_call *call)

@@ -12,6 +12,7 @@
 #include <strings.h>
 
 #include "base/text/nearest.h"
+#include "base/text/number.h"
 #include "api/resp/command_private.h"
 #include "api/resp/listing.h"
 #include "api/resp/watch.h"
@@ -138,19 +139,7 @@ bool command_takes_text(const struct command *cmd)
 
 bool command_parse_number(const struct resp_arg *a, uint64_t *out)
 {
-    uint64_t value = 0;
-
-    for (size_t i = 0; i < a->len; i++) {
-        unsigned digit = (unsigned char)a->text[i] - (unsigned)'0';
-        if (digit > 9)
-            return false;
-        bool would_overflow = value > (UINT64_MAX - digit) / 10;
-        if (would_overflow)
-            return false;
-        value = value * 10 + digit;
-    }
-    *out = value;
-    return a->len > 0;
+    return number_parse_bytes(a->text, a->len, 0, UINT64_MAX, out);
 }
 
 struct render_context command_render_context(const struct command_server *s, const struct access_client *client)

@@ -34,7 +34,7 @@ bool number_parse(const char *text, uint64_t min, uint64_t max, uint64_t *out)
 bool number_parse_u16(const char *text, uint16_t min, uint16_t *out)
 {
     uint64_t n;
-    if (!number_parse(text, min, UINT16_MAX, &n))
+    if (strlen(text) > strlen("65535") || !number_parse(text, min, UINT16_MAX, &n))
         return false;
     *out = (uint16_t)n;
     return true;

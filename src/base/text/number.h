@@ -11,7 +11,7 @@
 bool number_parse(const char *text, uint64_t min, uint64_t max, uint64_t *out);
 /* Like number_parse, for `len` bytes that need no NUL. */
 bool number_parse_bytes(const void *text, size_t len, uint64_t min, uint64_t max, uint64_t *out);
-/* Like number_parse, for a number up to 65535, such as a port. */
+/* Like number_parse, for a number of at most five digits up to 65535, such as a port. */
 bool number_parse_u16(const char *text, uint16_t min, uint16_t *out);
 /* Returns the number that `text` consists of, or `fallback` if it is NULL, no number or above `max`. */
 uint64_t number_or(const char *text, uint64_t max, uint64_t fallback);

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/io/file.h"
 #include "platform/config/shared.h"
 
 #define TEXT_MAX (192 * 1024) /* fits in a request */
@@ -52,24 +53,20 @@ static char *trim_value(char *value)
 /* Appends the encoded first line of the file `name`. */
 static int append_secret(struct file_filter *r, const char *name, struct err *e)
 {
-    char path[PATH_MAX], secret[SHARED_CONTENT_MAX + sizeof("\r\n")] = "";
+    char path[PATH_MAX], secret[SHARED_CONTENT_MAX + sizeof("\r\n")];
     const char *slash = strrchr(r->path, '/');
     int directory_len = 0;
     if (name[0] != '/' && slash != NULL)
         directory_len = (int)(slash + 1 - r->path);
     snprintf(path, sizeof(path), "%.*s%s", directory_len, r->path, name);
-    FILE *file = fopen(path, "re");
-    if (file == NULL)
+    ssize_t len = file_read_line(path, secret, sizeof(secret));
+    if (len < 0)
         return err_set(e, ERR_IO, "%s:%u: cannot read %s: %s", r->path, r->line, path, strerror(errno));
-    size_t len = 0;
-    if (fgets(secret, sizeof(secret), file) != NULL)
-        len = strcspn(secret, "\r\n");
-    fclose(file);
     if (len == 0 || len > SHARED_CONTENT_MAX)
         return err_set(e, ERR_BADARG, "%s:%u: the first line of %s must be the secret, 1 to %d bytes", r->path, r->line,
                        path, SHARED_CONTENT_MAX);
     buf_puts(r->out, SHARED_CONTENT_PREFIX);
-    for (size_t i = 0; i < len; i++)
+    for (ssize_t i = 0; i < len; i++)
         buf_printf(r->out, "%02x", (unsigned char)secret[i]);
     return 0;
 }

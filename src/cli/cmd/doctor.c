@@ -159,7 +159,7 @@ static int read_option(struct doctor *d, int key, const char *value, const char 
     case KEY_DOMAIN:
         return parse_name(d->cli, value, d->domain);
     default:
-        if (!doctor_split_address(value, strlen(value), d->address, d->port))
+        if (!doctor_split_address(value, d->address, d->port))
             return cli_usage(d->cli, "invalid --dns \"%s\": expected an IP address with an optional port", value);
         return CLI_OK;
     }

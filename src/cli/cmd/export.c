@@ -5,6 +5,7 @@
 #include "base/duration.h"
 #include "base/minmax.h"
 #include "base/text/nearest.h"
+#include "base/text/number.h"
 #include "base/xalloc.h"
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
@@ -111,8 +112,8 @@ static int read_minimum(struct export *x, char *value)
     char *equals = strchr(value, '=');
     const char *digits = equals != NULL ? equals + 1 : value;
     char *service = NULL;
-    size_t len = strlen(digits);
-    if (len == 0 || len > 9 || strspn(digits, "0123456789") != len)
+    uint64_t n;
+    if (!number_parse(digits, 0, UINT32_MAX, &n))
         return cli_usage(x->cli, "invalid --min-instances \"%s\": expected a number or SERVICE=number", value);
     if (x->n_minimums == EXPORT_MINIMUMS_MAX)
         return cli_usage(x->cli, "--min-instances cannot be given more than %d times", EXPORT_MINIMUMS_MAX);
@@ -120,7 +121,7 @@ static int read_minimum(struct export *x, char *value)
         *equals = '\0';
         service = value;
     }
-    x->minimums[x->n_minimums++] = (struct export_minimum){service, strtoul(digits, NULL, 10)};
+    x->minimums[x->n_minimums++] = (struct export_minimum){service, (size_t)n};
     return CLI_OK;
 }
 

@@ -8,6 +8,7 @@
 #include "base/duration.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
+#include "base/text/number.h"
 #include "base/xalloc.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
@@ -314,8 +315,7 @@ static int parse_option(struct query_view *v, int key, const char *value)
         return CLI_OK;
     }
     default:
-        v->count = strtoull(value, NULL, 10);
-        if (v->count == 0 || strspn(value, "0123456789") != strlen(value))
+        if (!number_parse(value, 1, UINT64_MAX, &v->count))
             return cli_usage(v->cli, "invalid --count \"%s\": expected a positive number", value);
         return CLI_OK;
     }

@@ -4,9 +4,9 @@
  * both engines copy it. docs/design/cli.md compares this with the alternatives. */
 #include "cli/doctor/doctor.h"
 
-#include <stdlib.h>
 #include <string.h>
 
+#include "base/text/number.h"
 #include "cli/doctor/engines.h"
 #include "client/server_info.h"
 
@@ -99,7 +99,7 @@ static bool prohibits_forwarding(const struct doctor *d, const char *address)
     struct dns_response r;
     if (doctor_query(d, (struct dns_query){.address = address, .name = ".", .type = DNS_NS}, &r, NULL) != 0)
         return false;
-    bool is_prohibited = atoi(buf_cstr(&r.reason)) == EDE_PROHIBITED;
+    bool is_prohibited = number_at_start(buf_cstr(&r.reason)) == EDE_PROHIBITED;
     dns_response_fini(&r);
     return is_prohibited;
 }

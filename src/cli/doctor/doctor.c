@@ -5,6 +5,7 @@
 #include "base/minmax.h"
 #include "cli/doctor/doctor.h"
 
+#include <arpa/inet.h>
 #include <errno.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -13,7 +14,10 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/io/file.h"
 #include "base/must.h"
+#include "base/text/host_port.h"
+#include "base/text/number.h"
 #include "cli/doctor/snippet.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
@@ -199,14 +203,9 @@ FILE *doctor_open(const struct doctor *d, const char *path)
 
 bool doctor_read(const struct doctor *d, const char *path, char out[DOCTOR_FILE_MAX])
 {
-    out[0] = '\0';
-    FILE *f = doctor_open(d, path);
-    if (f == NULL)
-        return false;
-    size_t len = fread(out, 1, DOCTOR_FILE_MAX - 1, f);
-    out[len] = '\0';
-    fclose(f);
-    return true;
+    char full[PATH_MAX];
+    snprintf(full, sizeof(full), "%s%s", d->root, path);
+    return file_read_start(full, 0, out, DOCTOR_FILE_MAX) >= 0;
 }
 
 bool doctor_is_listening(const struct doctor *d, const char *path)
@@ -257,7 +256,7 @@ void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX])
 /* Maps the Extended DNS Error code at the start of `reason` to an error code. Any other reason yields ERR_NOTFOUND. */
 static int code_of(const char *reason)
 {
-    switch (atoi(reason)) {
+    switch (number_at_start(reason)) {
     case EDE_PROHIBITED:
         return ERR_NOAUTH;
     case EDE_NOT_READY:
@@ -319,17 +318,15 @@ bool doctor_is_loopback(const char *address)
     return strncmp(address, "127.", strlen("127.")) == 0 || strcmp(address, "::1") == 0;
 }
 
-bool doctor_split_address(const char *text, size_t len, char host[CLIENT_ADDRESS_MAX], char port[DOCTOR_PORT_MAX])
+bool doctor_split_address(const char *text, char host[CLIENT_ADDRESS_MAX], char port[DOCTOR_PORT_MAX])
 {
-    char all[CLIENT_ADDRESS_MAX + DOCTOR_PORT_MAX];
-    if (len >= sizeof(all))
+    struct host_port parts;
+    if (!host_port_split(text, "53", &parts) || strlen(parts.host) >= CLIENT_ADDRESS_MAX)
         return false;
-    snprintf(all, sizeof(all), "%.*s", (int)len, text);
-    strcpy(port, "53");
-    if (all[0] == '[')
-        return sscanf(all, "[%63[0-9a-fA-F:.%%a-z]]:%7[0-9]", host, port) >= 1;
-    bool is_bare_ipv6 = strchr(all, ':') != strrchr(all, ':');
-    if (is_bare_ipv6)
-        return sscanf(all, "%63s", host) == 1;
-    return sscanf(all, "%63[0-9.]:%7[0-9]", host, port) >= 1;
+    if (!number_parse_u16(parts.port, 0, &(uint16_t){0}))
+        return false;
+    strcpy(host, parts.host);
+    strcpy(port, parts.port);
+    parts.host[strcspn(parts.host, "%")] = '\0'; /* An IPv6 address may have a scope. */
+    return inet_pton(strchr(host, ':') != NULL ? AF_INET6 : AF_INET, parts.host, &(struct in6_addr){0}) == 1;
 }

@@ -117,7 +117,7 @@ bool doctor_is_own_bridge(struct doctor *d, const char *address);
 /* Returns true for 127.0.0.0/8 and ::1. */
 bool doctor_is_loopback(const char *address);
 /* Parses "10.0.0.53", "10.0.0.53:53" or "[2001:db8::53]:53". The default port is 53. Returns false if invalid. */
-bool doctor_split_address(const char *text, size_t len, char host[CLIENT_ADDRESS_MAX], char port[DOCTOR_PORT_MAX]);
+bool doctor_split_address(const char *text, char host[CLIENT_ADDRESS_MAX], char port[DOCTOR_PORT_MAX]);
 /* Returns the service's label in d->service, such as "web" in "v2.web.service.local". It is stored in `buffer`. */
 const char *doctor_service_label(const struct doctor *d, char buffer[DOCTOR_NAME_MAX]);
 /* Calls getaddrinfo and initializes `out` with one address per line; a line that starts with '!' is an error message.

@@ -145,7 +145,7 @@ static bool find_better_upstream(struct doctor *d, const char *domain, enum outc
         snprintf(row, sizeof(row), "upstream_%u", i);
         server_info_field(buf_cstr(&d->info), row, item, sizeof(item));
         info_item_text(item, "address", server);
-        if (!doctor_split_address(server, strlen(server), host, port))
+        if (!doctor_split_address(server, host, port))
             return false;
         if (doctor_is_loopback(host) && !d->is_server_local) /* This host cannot reach it. */
             continue;
@@ -249,7 +249,7 @@ static void check_link_domain(struct doctor *d, unsigned link, const char *domai
     char server[LINK_SERVER_MAX], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX];
     if (!read_link_server(link, server))
         return;
-    if (!doctor_split_address(server, strlen(server), host, port))
+    if (!doctor_split_address(server, host, port))
         return;
     if (!is_bypassed(d, host, port, domain))
         return;

@@ -7,6 +7,7 @@
 #include <strings.h>
 
 #include "base/minmax.h"
+#include "base/text/number.h"
 #include "cli/cluster_status.h"
 #include "cli/doctor/engines.h"
 #include "client/server_info.h"
@@ -61,7 +62,7 @@ bool doctor_info_lists(struct doctor *d, const char *field, const char *host, co
     char *rest = NULL;
     server_info_field(buf_cstr(&d->info), field, list, sizeof(list));
     for (const char *item = strtok_r(list, ",", &rest); item != NULL; item = strtok_r(NULL, ",", &rest)) {
-        if (!doctor_split_address(item, strlen(item), item_host, item_port))
+        if (!doctor_split_address(item, item_host, item_port))
             continue;
         if (strcmp(item_host, host) == 0 && strcmp(item_port, port) == 0)
             return true;
@@ -88,7 +89,7 @@ static void choose_address(struct doctor *d, const struct client *c)
     server_info_field(buf_cstr(&d->info), "dns_listen", list, sizeof(list));
     char *rest = NULL;
     for (const char *item = strtok_r(list, ",", &rest); item != NULL; item = strtok_r(NULL, ",", &rest)) {
-        if (!doctor_split_address(item, strlen(item), host, port))
+        if (!doctor_split_address(item, host, port))
             continue;
         if (doctor_info_lists(d, "missing_listen", host, port))
             continue;
@@ -295,7 +296,7 @@ static void report_missing_listeners(struct doctor *d)
     doctor_config_path(d, path);
     server_info_field(buf_cstr(&d->info), "missing_listen", list, sizeof(list));
     for (const char *item = strtok_r(list, ",", &rest); item != NULL; item = strtok_r(NULL, ",", &rest)) {
-        if (doctor_split_address(item, strlen(item), host, port) && doctor_awaits_bridge(d, host))
+        if (doctor_split_address(item, host, port) && doctor_awaits_bridge(d, host))
             continue;
         buf_printf(&d->advice, "Bring up its interface or, if it is mistyped, correct it in %s.\n", path);
         doctor_report(d, DOCTOR_WARNING, "rollcalld waits for the listen address %s, which its host does not have",
@@ -415,7 +416,7 @@ static void report_root_failure(struct doctor *d, const char *detail)
 static void report_not_forwarded(struct doctor *d, struct dns_response *r)
 {
     char reason[DOCTOR_NAME_MAX];
-    int code = atoi(buf_cstr(&r->reason));
+    uint64_t code = number_at_start(buf_cstr(&r->reason));
     doctor_reason(r, reason);
     if (code == EDE_PROHIBITED) {
         doctor_advise_allow(d, "forward", "local, ");

@@ -3,34 +3,22 @@
 
 #include <string.h>
 
-bool endpoint_is_port(const char *text)
-{
-    return text[0] != '\0' && text[strspn(text, "0123456789")] == '\0';
-}
+#include "base/text/host_port.h"
+#include "base/text/number.h"
 
-/* Appends the address in `part`, which has no comma and is modified, to out->address, and stores its port. */
-static bool parse_part(char *part, struct endpoint_operand *out)
+/* Appends the address in `part`, which has no comma, to out->address, and stores its port. */
+static bool parse_part(const char *part, struct endpoint_operand *out)
 {
-    char *colon = strrchr(part, ':');
-    char *bracket = strchr(part, ']');
-    bool is_bracketed = part[0] == '[' && bracket != NULL;
-    bool has_port = colon != NULL && colon == strchr(part, ':'); /* An IPv6 address has several colons. */
-    if (is_bracketed) {
-        has_port = colon == bracket + 1;
-        if (!has_port && bracket[1] != '\0')
+    struct host_port parts;
+    if (!host_port_split(part, NULL, &parts))
+        return false;
+    if (parts.port != NULL) {
+        bool differs = out->port[0] != '\0' && strcmp(out->port, parts.port) != 0;
+        if (!number_is_digits(parts.port) || strlen(parts.port) >= sizeof(out->port) || differs)
             return false;
-        *bracket = '\0';
-        part++;
+        strcpy(out->port, parts.port);
     }
-    if (has_port) {
-        const char *port = colon + 1;
-        bool differs = out->port[0] != '\0' && strcmp(out->port, port) != 0;
-        if (!endpoint_is_port(port) || strlen(port) >= sizeof(out->port) || differs)
-            return false;
-        strcpy(out->port, port);
-        *colon = '\0';
-    }
-    strcat(out->address, part);
+    strcat(out->address, parts.host);
     return true;
 }
 

@@ -16,7 +16,5 @@ struct endpoint_operand {
 bool endpoint_parse(const char *text, struct endpoint_operand *out);
 /* Returns the first address in `text`, which is stored in `buffer`, or `text` itself if it is not an endpoint. */
 const char *endpoint_host(const char *text, struct endpoint_operand *buffer);
-/* Returns true if `text` consists of digits, which no address does. */
-bool endpoint_is_port(const char *text);
 
 #endif

@@ -2,10 +2,10 @@
 #include "cli/input/instance.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/text/number.h"
 #include "cli/input/endpoint.h"
 #include "cli/input/service.h"
 #include "client/cmdline/screen.h"
@@ -57,7 +57,7 @@ static bool has_address(const struct reply *instance, const char *text)
 static bool has_port(const struct reply *instance, const char *text)
 {
     const struct reply *named = reply_field_list(instance, "ports");
-    long port = strtol(text, NULL, 10);
+    int64_t port = (int64_t)number_at_start(text);
     for (size_t i = 0; i < named->n; i++)
         if (reply_field_number(&named->items[i], "number", -1) == port)
             return true;
@@ -211,7 +211,7 @@ static int search_in_service(struct cli *cli, const char *service, const char *o
     strcpy(out->service, service);
     if (port != NULL) {
         bool lacks_port = is_endpoint && s.endpoint.port[0] == '\0';
-        if (!lacks_port || !endpoint_is_port(port) || strlen(port) >= sizeof(s.endpoint.port))
+        if (!lacks_port || !number_is_digits(port) || strlen(port) >= sizeof(s.endpoint.port))
             return cli_usage(cli, "unexpected argument \"%s\"", port);
         strcpy(s.endpoint.port, port);
     } else if (!is_endpoint || instance_id_check(operand, NULL) == 0) {

@@ -9,6 +9,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
+
 #define PINGS 6 /* Average number of opportunities to ping in a grace period. */
 
 /* ── the node list ── */
@@ -39,12 +41,9 @@ static const struct owner *find_owner(const struct node_list *list, const char *
 void node_set_host(struct node *n, const char *address)
 {
     char host[IP_ADDRESS_TEXT_MAX];
-    const char *terminator = ":";
-    if (address[0] == '[') { /* "[IPv6]:PORT" */
-        address++;
-        terminator = "]";
-    }
-    (void)snprintf(host, sizeof(host), "%.*s", (int)strcspn(address, terminator), address);
+    struct host_port parts;
+    (void)host_port_split(address, NULL, &parts);
+    (void)snprintf(host, sizeof(host), "%.*s", (int)sizeof(host) - 1, parts.host);
     if (strcmp(host, n->owner.host) == 0)
         return;
     strcpy(n->owner.host, host);

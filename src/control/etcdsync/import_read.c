@@ -9,6 +9,7 @@
 
 #include "base/minmax.h"
 #include "base/text/ascii.h"
+#include "base/text/host_port.h"
 #include "control/etcdsync/import.h"
 
 #define META_MAX        32 /* Maximum metadata entries imported per instance. */
@@ -19,6 +20,7 @@
 struct import_fields {
     struct spec_input in;
     char address[CONFIG_HOST_MAX + 1], id[INSTANCE_ID_MAX + 1];
+    struct host_port endpoint;                                   /* the parts of `address` */
     char host_text[NUMBER_TEXT_MAX], port_text[NUMBER_TEXT_MAX]; /* for SkyDNS members that are not strings */
     char priority_text[NUMBER_TEXT_MAX], weight_text[NUMBER_TEXT_MAX];
     char subdomain[IMPORT_KEY_MAX + 1]; /* Each tag is a suffix of this name. */
@@ -116,19 +118,8 @@ static void parse_key_tags(const char *rest, size_t len, struct import_fields *p
 
 /* ── values ── */
 
-/* Returns the colon that precedes the port, or NULL. The colons of an IPv6 address without brackets do not count. */
-static char *find_port_colon(char *text)
-{
-    char *last_colon = strrchr(text, ':');
-    const char *bracket = strchr(text, ']');
-    if (bracket != NULL)
-        return last_colon == bracket + 1 ? last_colon : NULL;
-    bool is_only_colon = last_colon == strchr(text, ':');
-    return is_only_colon ? last_colon : NULL;
-}
-
 /* Parses "10.0.0.5:8080", "[2001:db8::5]:8080" or "10.0.0.5" into the address and port of p->in, which are validated
- * later. The port defaults to "0". Returns 0, or ERR_BADARG if the text is empty, too long or contains a NUL. */
+ * later. The port defaults to "0". Returns 0, or ERR_BADARG if the text has none of these forms. */
 static int parse_host_port(const char *text, size_t len, struct import_fields *p, struct err *e)
 {
     while (len > 0 && strchr(" \t\r\n", text[len - 1]) != NULL)
@@ -137,18 +128,10 @@ static int parse_host_port(const char *text, size_t len, struct import_fields *p
         return err_set(e, ERR_BADARG, "invalid value: expected host:port, such as 10.0.0.5:8080");
     memcpy(p->address, text, len);
     p->address[len] = '\0';
-    p->in.address = p->address;
-    p->in.port = "0";
-    char *colon = find_port_colon(p->address);
-    if (colon != NULL) {
-        *colon = '\0';
-        p->in.port = colon + 1;
-    }
-    char *bracket = strchr(p->address, ']');
-    if (bracket != NULL && p->address[0] == '[') {
-        *bracket = '\0';
-        p->in.address++;
-    }
+    if (!host_port_split(p->address, "0", &p->endpoint))
+        return err_set(e, ERR_BADARG, "invalid value: expected host:port, such as 10.0.0.5:8080");
+    p->in.address = p->endpoint.host;
+    p->in.port = p->endpoint.port;
     return 0;
 }
 

@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/clock.h"
 #include "base/minmax.h"
 
@@ -243,10 +244,7 @@ static void close_window(struct notify *n, struct notify_receiver *to, const str
  * for. After a permanent rejection (ERR_BADARG), later attempts omit check output and metadata. */
 static void back_off(struct notify_receiver *to, const struct notify_outcome *o, const struct loop_time *t)
 {
-    if (to->backoff_ms == 0)
-        to->backoff_ms = BACKOFF_MIN_MS;
-    else
-        to->backoff_ms = MIN(2 * to->backoff_ms, BACKOFF_MAX_MS);
+    to->backoff_ms = backoff_double(to->backoff_ms, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
     bool is_rejected = o->code == ERR_BADARG;
     if (is_rejected) {
         if (to->omits_details) /* There is nothing more to omit, so an early retry cannot help. */

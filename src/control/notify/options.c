@@ -5,13 +5,14 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/text/ascii.h"
+#include "base/text/number.h"
 #include "platform/config/option.h"
 
 #define AT(field)      .offset = offsetof(struct config_notify, field)
 #define LIST_AT(field) AT(field), .count_offset = offsetof(struct config_notify, n_##field)
 /* Characters allowed in a URL (RFC 3986). */
 #define URL_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~:/?#[]@!$&'()*+,;=%"
-#define DAY_MIN   (24 * 60)
 
 const char *const config_event_words[] = {"critical",   "expired",  "flapping", "passing", "removed", "service_down",
                                           "service_up", "degraded", "restored", "crashed", NULL};
@@ -47,12 +48,13 @@ static int words_set(const struct option *row, const char *value, void *base, st
 /* Parses HH:MM into minutes since midnight. Returns false if the text does not start with a valid time. */
 static bool minute_parse(const char *text, uint16_t *out)
 {
-    if (strspn(text, "0123456789") != 2 || text[2] != ':' || strspn(text + 3, "0123456789") != 2)
+    uint64_t hour, minute;
+    if (!number_parse_bytes(text, 2, 0, 23, &hour) || text[2] != ':')
         return false;
-    int hour = (text[0] - '0') * 10 + text[1] - '0';
-    int minute = (text[3] - '0') * 10 + text[4] - '0';
+    if (!number_parse_bytes(text + 3, 2, 0, 59, &minute) || ascii_is_digit(text[5]))
+        return false;
     *out = (uint16_t)(hour * 60 + minute);
-    return minute < 60 && *out < DAY_MIN;
+    return true;
 }
 
 /* Parses HH:MM-HH:MM. The two times must differ. */

@@ -9,6 +9,7 @@
 #include "base/duration.h"
 #include "base/hash.h"
 #include "base/text/ascii.h"
+#include "base/text/number.h"
 #include "control/notify/private.h"
 
 #define SILENCES_MAX      1000
@@ -216,8 +217,8 @@ void silence_restore(struct notify *n, const char *service, const char *value, s
     memcpy(text, value, len);
     if (text[0] != '\0' && !ascii_is_digit(text[0]))
         return;
-    char *note;
-    uint64_t until_us = strtoull(text, &note, 10); /* An empty value yields 0, which removes the silence. */
+    uint64_t until_us = number_at_start(text); /* An empty value yields 0, which removes the silence. */
+    char *note = text + strspn(text, "0123456789");
     const char *token = NULL;
     if (*note == ':') {
         token = note + 1;

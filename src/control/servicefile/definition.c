@@ -3,8 +3,9 @@
 #include "control/servicefile/definition.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
+
+#include "base/text/number.h"
 
 /* ── items ── */
 
@@ -352,7 +353,7 @@ static int store_as_meta(struct decoder *d, const struct field_value *v, void *d
 /* Checks that the value is a number from 0 to 65535, and copies `v` to the field_value at offset `arg` of `target`. */
 static int store_uint16(struct decoder *d, const struct field_value *v, void *target)
 {
-    if (v->text[strspn(v->text, "0123456789")] != '\0' || strtoul(v->text, NULL, 10) > UINT16_MAX)
+    if (v->text[strspn(v->text, "0123456789")] != '\0' || number_at_start(v->text) > UINT16_MAX)
         return decoder_error(d, &v->pos, "invalid value %.32s: expected a number from 0 to 65535", v->text);
     memcpy((char *)target + v->field->arg, v, sizeof(*v));
     return 0;

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/number.h"
 #include "base/text/quote.h"
 
 #define TYPE(name)    (1U << CHECK_##name)
@@ -91,7 +92,7 @@ static int store_count(struct decoder *d, const struct field_value *v, void *tar
 /* Stores "output_max_size" only if it is below the server's limit. As in Consul, a check cannot raise that limit. */
 static int store_output_size(struct decoder *d, const struct field_value *v, void *target)
 {
-    if (strtoll(v->text, NULL, 10) >= CHECK_EXCERPT_MAX)
+    if (number_at_start(v->text) >= CHECK_EXCERPT_MAX)
         return 0;
     return store_count(d, v, target);
 }

@@ -10,10 +10,9 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/must.h"
+#include "base/text/host_port.h"
 #include "control/servicefile/backup.h"
 #include "control/servicefile/definition.h"
-
-#define ENDPOINT_ADDRESS_MIN 3 /* characters before the colon of "ADDRESS:PORT" */
 
 struct service_reader {
     struct decoder decoder;
@@ -403,41 +402,19 @@ static int read_service(struct decoder *d, const struct field_value *v, void *re
     return add_instance(reader, &v->pos, def.name.text, &def);
 }
 
-/* Finds the address in "ADDRESS:PORT" or "[IPv6]:PORT", given its last colon. Returns false if it is neither. */
-static bool find_address(const char *text, const char *colon, const char **address, size_t *address_len)
-{
-    size_t len = (size_t)(colon - text);
-    if (len < ENDPOINT_ADDRESS_MIN)
-        return false;
-    bool has_closing_bracket = text[len - 1] == ']';
-    if (text[0] == '[') {
-        *address = text + 1;
-        *address_len = len - 2;
-        return has_closing_bracket;
-    }
-    *address = text;
-    *address_len = len;
-    return !has_closing_bracket && memchr(text, ':', len) == NULL;
-}
-
 /* Decodes an instance that is written as "ADDRESS:PORT". */
 static int decode_endpoint(struct decoder *d, const struct json_pos *p, struct definition *def)
 {
     if (!json_is_string(p->value))
         return decoder_error(d, p, "expected \"ADDRESS:PORT\" or an object");
     const char *text = json_string_value(p->value);
-    const char *colon = strrchr(text, ':');
-    const char *address = NULL;
-    size_t address_len = 0;
-    bool is_valid = false;
-    if (colon != NULL)
-        is_valid = find_address(text, colon, &address, &address_len);
-    if (!is_valid)
+    struct host_port parts;
+    if (!host_port_split(text, NULL, &parts) || parts.host[0] == '\0' || parts.port == NULL)
         return decoder_error(d, p, "invalid instance \"%.64s\": expected ADDRESS:PORT or [IPv6]:PORT", text);
-    def->address = (struct field_value){.pos = *p, .text = arena_copy(&d->arena, address, address_len)};
+    def->address = (struct field_value){.pos = *p, .text = arena_copy(&d->arena, parts.host, strlen(parts.host))};
     if (def->address.text == NULL)
         return decoder_nomem(d);
-    def->port = (struct field_value){.pos = *p, .text = colon + 1};
+    def->port = (struct field_value){.pos = *p, .text = parts.port};
     return 0;
 }
 

@@ -19,6 +19,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/io/file.h"
 #include "base/log.h"
 #include "daemon/server.h"
 #include "nameserver/forward/io/module.h"
@@ -40,22 +41,26 @@ static FILE *open_stream(int fd, const char *mode)
 
 /* ── writing ── */
 
-/* Writes the header and one line per address in the resolver cache to `f`. Errors are ignored. */
-static void write_hosts(const struct server *s, FILE *f)
+/* Appends the header and one line per address in the resolver cache. */
+static void write_hosts(const struct server *s, struct buf *out)
 {
     char text[IP_ADDRESS_TEXT_MAX];
-    fprintf(f, FORMAT_NAME " %d\n", FORMAT_VERSION);
+    buf_printf(out, FORMAT_NAME " %d\n", FORMAT_VERSION);
     for (const struct host *h = host_cache_each(s->host_cache, NULL); h != NULL; h = host_cache_each(s->host_cache, h))
         for (unsigned i = 0; host_addresses_text(host_cache_known(h), i, text) != NULL; i++)
-            fprintf(f, "%s %s\n", host_cache_name(h), text);
-    (void)fflush(f);
+            buf_printf(out, "%s %s\n", host_cache_name(h), text);
 }
 
 FILE *server_hosts_write(const struct server *s)
 {
     FILE *f = open_stream(memfd_create("hosts", MFD_CLOEXEC), "w");
-    if (f != NULL)
-        write_hosts(s, f);
+    if (f == NULL)
+        return NULL;
+    struct buf text = {0};
+    write_hosts(s, &text);
+    fputs(buf_cstr(&text), f);
+    (void)fflush(f);
+    buf_fini(&text);
     return f;
 }
 
@@ -124,12 +129,12 @@ static const char *saved_path(const struct server *s, char out[PATH_MAX])
 
 /* Opens the resolver cache file in the state directory. Returns NULL if the file cannot be opened, and with --dev,
  * which keeps no state. */
-static FILE *open_saved(const struct server *s, int flags, const char *mode)
+static FILE *open_saved(const struct server *s)
 {
     char path[PATH_MAX];
     if (s->source.is_dev)
         return NULL;
-    return open_stream(open(saved_path(s, path), flags | O_CLOEXEC | O_NOFOLLOW, 0640), mode);
+    return open_stream(open(saved_path(s, path), O_RDONLY | O_CLOEXEC | O_NOFOLLOW), "r");
 }
 
 /* Returns true for a format version that this server cannot read. 0 means that the file has no header. */
@@ -140,7 +145,7 @@ static bool is_unknown(unsigned version)
 
 static bool saved_version_is_unknown(const struct server *s)
 {
-    FILE *f = open_saved(s, O_RDONLY, "r");
+    FILE *f = open_saved(s);
     if (f == NULL)
         return false;
     unsigned version = read_version(f);
@@ -150,16 +155,17 @@ static bool saved_version_is_unknown(const struct server *s)
 
 void server_hosts_save(const struct server *s)
 {
-    if (saved_version_is_unknown(s))
+    char path[PATH_MAX];
+    if (s->source.is_dev || saved_version_is_unknown(s))
         return;
-    int flags = O_WRONLY | O_TRUNC;
-    if (host_cache_each(s->host_cache, NULL) != NULL)
-        flags |= O_CREAT; /* An empty cache only clears an existing file. */
-    FILE *f = open_saved(s, flags, "w");
-    if (f == NULL)
+    saved_path(s, path);
+    bool is_empty = host_cache_each(s->host_cache, NULL) == NULL;
+    if (is_empty && access(path, F_OK) != 0) /* An empty cache only clears an existing file. */
         return;
-    write_hosts(s, f);
-    fclose(f);
+    struct buf text = {0};
+    write_hosts(s, &text);
+    (void)!file_replace(path, text.data, text.len, 0640, FILE_NO_SYNC);
+    buf_fini(&text);
 }
 
 /* Returns true if the file was modified recently enough for its addresses to be used. */
@@ -176,7 +182,7 @@ static bool is_recent(FILE *f)
 static void read_saved(struct server *s)
 {
     char path[PATH_MAX];
-    FILE *f = open_saved(s, O_RDONLY, "r");
+    FILE *f = open_saved(s);
     if (f == NULL)
         return;
     unsigned version = read_version(f);

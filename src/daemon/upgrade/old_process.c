@@ -13,7 +13,6 @@
 #include "daemon/upgrade/old_process.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
@@ -21,6 +20,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/io/file.h"
 #include "base/log.h"
 #include "base/minmax.h"
 #include "daemon/server.h"
@@ -140,28 +140,15 @@ static int send_greeting(struct server *s)
 
 /* ── upgrade preconditions ── */
 
-/* Reads the start of a file. Returns the number of bytes, which is 0 after an error. */
-static size_t read_cgroups(const char *path, char *out, size_t cap)
-{
-    int fd = open(path, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return 0;
-    ssize_t n = read(fd, out, cap);
-    close(fd);
-    if (n < 0)
-        return 0;
-    return (size_t)n;
-}
-
 /* Returns true if `pid` is in our cgroup. Otherwise systemd would not accept it as the service's main process, and
  * would stop the service when this process exits. */
 static bool is_in_same_cgroup(pid_t pid)
 {
     char path[64], ours[4096], theirs[4096];
     snprintf(path, sizeof(path), "/proc/%d/cgroup", (int)pid);
-    size_t our_len = read_cgroups("/proc/self/cgroup", ours, sizeof(ours));
-    size_t their_len = read_cgroups(path, theirs, sizeof(theirs));
-    return their_len == our_len && memcmp(ours, theirs, our_len) == 0;
+    (void)file_read_start("/proc/self/cgroup", 0, ours, sizeof(ours));
+    (void)file_read_start(path, 0, theirs, sizeof(theirs));
+    return strcmp(ours, theirs) == 0;
 }
 
 /* Returns the reason why process `pid` cannot replace this one, or NULL if it can. */

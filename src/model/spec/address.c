@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/text/ascii.h"
+#include "base/text/number.h"
 
 #define LABEL_MAX 63
 
@@ -40,7 +41,7 @@ bool host_name_is_valid(const char *name)
     }
     if (len == 0 || label[len] != '\0')
         return false;
-    bool is_last_label_numeric = strspn(label, "0123456789") == len;
+    bool is_last_label_numeric = number_is_digits(label);
     return !is_last_label_numeric && strlen(name) <= HOST_NAME_LEN_MAX;
 }
 

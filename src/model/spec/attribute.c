@@ -3,10 +3,10 @@
 #include "model/spec/attribute.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/text/ascii.h"
+#include "base/text/number.h"
 #include "model/spec/spec.h"
 
 #define ONE(KEYWORD, field, syntax, option, placeholder, help, ...)                                                    \
@@ -51,7 +51,7 @@ uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id)
         return a->fallback;
     if (a->type == ATTR_FLAG)
         return 1;
-    return (uint32_t)strtoul(text, NULL, 10);
+    return (uint32_t)number_at_start(text);
 }
 
 const char *attribute_source_origin(const char *source)
@@ -216,7 +216,7 @@ uint16_t spec_warning_weight(const struct instance_spec *d, uint16_t fallback)
     const char *text = spec_meta(d, META_WARNING_WEIGHT);
     if (text == NULL)
         return fallback;
-    return (uint16_t)strtoul(text, NULL, 10);
+    return (uint16_t)number_at_start(text);
 }
 
 const char *spec_check_meta(const struct instance_spec *d, const char *prefix, size_t k)

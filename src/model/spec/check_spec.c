@@ -11,12 +11,15 @@
 #include "base/duration.h"
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/text/number.h"
 #include "base/text/quote.h"
 #include "model/spec/address.h"
 #include "model/spec/spec.h"
 
 #define DEFAULT_TIMEOUT_MS 2000
 #define STATUS_LEN         3 /* characters of an HTTP status */
+#define NUMBER_DIGITS_MAX  9
+#define PORT_DIGITS_MAX    7
 #define DIGITS             "0123456789"
 #define HOST_CHARS         DIGITS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-._"
 #define TOKEN_CHARS        HOST_CHARS "!#$%&'*+^`|~" /* RFC 9110 section 5.6.2 */
@@ -114,7 +117,7 @@ bool check_statuses_contain(const char *set, unsigned status)
     const char *at = set;
     while (*at != '\0') {
         bool is_class = at[1] == 'x';
-        unsigned long number = strtoul(at, NULL, 10);
+        uint64_t number = number_at_start(at);
         if (is_class && number == status / 100)
             return true;
         if (!is_class && number == status)
@@ -252,14 +255,6 @@ char *check_tag(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX])
     return out;
 }
 
-/* Returns whether `text` is a number of 1 to 9 digits. It sets *out in either case. */
-static bool parse_decimal(const char *text, uint64_t *out)
-{
-    size_t len = strspn(text, DIGITS);
-    *out = strtoull(text, NULL, 10);
-    return len > 0 && len <= 9 && text[len] == '\0';
-}
-
 /* Sets *out to the position of `text` among the row's words, counted from 1. Returns false if it is none of them. */
 static bool parse_word(const struct option_row *row, const char *text, uint64_t *out)
 {
@@ -286,12 +281,9 @@ static bool parse_value(const struct option_row *row, const char *text, size_t l
         return row->is_valid(text);
     if (row->kind == VALUE_WORD)
         return parse_word(row, text, out);
-    bool is_valid;
     if (row->kind == VALUE_NUMBER)
-        is_valid = parse_decimal(text, out);
-    else
-        is_valid = duration_parse(text, out) == 0;
-    return is_valid && *out >= row->min && *out <= row->max;
+        return len <= NUMBER_DIGITS_MAX && number_parse(text, row->min, row->max, out);
+    return duration_parse(text, out) == 0 && *out >= row->min && *out <= row->max;
 }
 
 /* Stores a number in the option's member of `s`. A string has no member, and stays in the spec's text. */
@@ -461,15 +453,11 @@ static const char *parse_host(const char *at, char **storage, struct check_spec 
 /* Parses the `len` characters of a port. Returns false unless they are a number from 1 to 65535. */
 static bool parse_port(const char *at, size_t len, uint16_t *out)
 {
-    char digits[8] = "";
     uint64_t port;
-    if (len >= sizeof(digits))
-        return false;
-    memcpy(digits, at, len);
-    if (!parse_decimal(digits, &port))
+    if (len > PORT_DIGITS_MAX || !number_parse_bytes(at, len, 1, UINT16_MAX, &port))
         return false;
     *out = (uint16_t)port;
-    return port >= 1 && port <= UINT16_MAX;
+    return true;
 }
 
 size_t check_userinfo_len(const char *authority)

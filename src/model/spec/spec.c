@@ -10,6 +10,7 @@
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/text/number.h"
 
 /* The mandatory fields of a spec. They are parsed first, because the length of the ID affects the allocation size. */
 struct spec_head {
@@ -42,12 +43,8 @@ struct spec_builder {
 static int parse_number(const char *text, const char *what, uint32_t min, uint32_t max, uint32_t *out, struct err *e)
 {
     size_t max_digits = max > UINT16_MAX ? 10 : 5;
-    uint64_t n = 0;
-    size_t len = 0;
-    for (; len < max_digits && text[len] >= '0' && text[len] <= '9'; len++)
-        n = n * 10 + (unsigned)(text[len] - '0');
-    bool is_number = len > 0 && text[len] == '\0';
-    if (!is_number || n < min || n > max)
+    uint64_t n;
+    if (strlen(text) > max_digits || !number_parse(text, min, max, &n))
         return err_set(e, ERR_BADARG, "invalid %s \"%.32s\": expected a number from %u to %u", what, text, min, max);
     *out = (uint32_t)n;
     return 0;

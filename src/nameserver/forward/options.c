@@ -3,6 +3,8 @@
 #include <arpa/inet.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
+#include "base/text/number.h"
 #include "platform/config/option.h"
 
 #define AT(field) .offset = offsetof(struct config_forward, field)
@@ -21,16 +23,11 @@ static int file_parse(const char *text, struct config_upstream *out, struct err 
 /* Parses "dns.example.com" or "dns.example.com:5353". Returns false if `text` is not a valid host name. */
 static bool parse_host(const char *text, struct config_upstream *out)
 {
-    size_t len = strcspn(text, ":");
-    if (len >= sizeof(out->host))
+    struct host_port parts;
+    if (!host_port_split(text, NULL, &parts) || parts.has_brackets || !host_name_is_valid(parts.host))
         return false;
-    if (text[len] == ':') {
-        int rc = option_port(text + len + 1, &out->port);
-        if (rc != 0 || out->port == 0)
-            return false;
-    }
-    memcpy(out->host, text, len);
-    return host_name_is_valid(out->host);
+    strcpy(out->host, parts.host);
+    return parts.port == NULL || number_parse_u16(parts.port, 1, &out->port);
 }
 
 /* Parses an upstream: a file path, or an IP address or host name with an optional port. */

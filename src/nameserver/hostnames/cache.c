@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/fair.h"
 #include "base/hash.h"
 #include "base/map.h"
@@ -333,13 +334,6 @@ static void notify_subscribers(struct host *host, bool is_changed)
     host->is_notifying = false;
 }
 
-static uint32_t next_backoff_ms(const struct host *host)
-{
-    if (!is_failing(host))
-        return HOST_CACHE_TTL_MIN_MS;
-    return MIN(2 * host->backoff_ms, HOST_CACHE_BACKOFF_MAX_MS);
-}
-
 static uint32_t clamp_ttl_ms(uint32_t ttl_s)
 {
     if (ttl_s >= HOST_CACHE_TTL_MAX_MS / 1000)
@@ -391,7 +385,7 @@ static bool store_result(struct host *host, const struct host_answer *a, uint64_
         host->timer.deadline_ms = now_ms + clamp_ttl_ms(a->ttl_s);
         host->reason[0] = '\0';
     } else {
-        host->backoff_ms = next_backoff_ms(host);
+        host->backoff_ms = backoff_double(host->backoff_ms, HOST_CACHE_TTL_MIN_MS, HOST_CACHE_BACKOFF_MAX_MS);
         host->timer.deadline_ms = now_ms + host->backoff_ms;
         snprintf(host->reason, sizeof(host->reason), "%s", a->reason);
     }

@@ -3,9 +3,12 @@
  * Lists are comma-separated, and white space around the elements is ignored. The elements are parsed into a fixed-size
  * array. One invalid element makes the whole list invalid. */
 #include <arpa/inet.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/host_port.h"
+#include "base/text/number.h"
 #include "platform/config/option.h"
 
 #define ELEMENT_MAX 1024 /* maximum size of a list element in bytes, including the NUL */
@@ -70,18 +73,6 @@ static bool list_is_equal(const struct option *row, const void *a, const void *b
 
 /* ── listeners ── */
 
-int option_port(const char *text, uint16_t *out)
-{
-    size_t len = strspn(text, "0123456789");
-    if (len == 0 || len > 5 || text[len] != '\0')
-        return ERR_BADARG;
-    long n = strtol(text, NULL, 10);
-    if (n > UINT16_MAX)
-        return ERR_BADARG;
-    *out = (uint16_t)n;
-    return 0;
-}
-
 static int unix_parse(const char *text, struct config_listen *out, struct err *e)
 {
     const char *path = text + strlen("unix:");
@@ -107,30 +98,24 @@ int config_listen_parse(const char *text, struct config_listen *out, struct err 
     if (strncmp(text, "unix:", 5) == 0)
         return unix_parse(text, out, e);
 
-    char host[sizeof(out->text)];
     const char *colon = strrchr(text, ':');
-    if (colon == NULL || option_port(colon + 1, &out->port) != 0)
+    if (colon == NULL || !number_parse_u16(colon + 1, 0, &out->port))
         return err_set(
             e, ERR_BADARG,
             "invalid address \"%.60s\": expected address:port, [v6]:port or unix:/path, with a port up to 65535", text);
-    size_t host_len = (size_t)(colon - text);
-    bool has_brackets = text[0] == '[' && text[host_len - 1] == ']';
-    if (has_brackets) {
-        memcpy(host, text + 1, host_len - 2);
-        host[host_len - 2] = '\0';
-    } else {
-        memcpy(host, text, host_len);
-        host[host_len] = '\0';
-    }
-    out->is_v6 = has_brackets;
-    if (inet_pton(has_brackets ? AF_INET6 : AF_INET, host, out->address) == 1)
+    struct host_port parts;
+    bool is_split = host_port_split(text, NULL, &parts) && parts.port == colon + 1;
+    out->is_v6 = parts.has_brackets;
+    if (is_split && inet_pton(out->is_v6 ? AF_INET6 : AF_INET, parts.host, out->address) == 1)
         return 0;
-    if (!has_brackets && strchr(host, ':') != NULL)
+    if (!is_split && colon != strchr(text, ':'))
         return err_set(e, ERR_BADARG,
                        "invalid address \"%.60s\": enclose an IPv6 address in brackets, such as [::1]:%u", text,
                        out->port);
+    if (!is_split)
+        snprintf(parts.host, sizeof(parts.host), "%.*s", (int)(colon - text), text);
     return err_set(e, ERR_BADARG, "invalid IP address \"%.40s\"; to listen on all addresses, use 0.0.0.0:%u or [::]:%u",
-                   host, out->port, out->port);
+                   parts.host, out->port, out->port);
 }
 
 bool config_listen_is_local(const struct config_listen *l)
@@ -189,11 +174,10 @@ static int cidr_parse(const char *text, struct config_network *out)
         return ERR_BADARG;
     uint16_t bits = out->is_v6 ? 128 : 32;
     uint16_t prefix = bits;
-    if (text[host_len] == '/') {
-        int rc = option_port(text + host_len + 1, &prefix); /* parses any 16-bit decimal number */
-        if (rc != 0 || prefix > bits)
-            return ERR_BADARG;
-    }
+    if (text[host_len] == '/' && !number_parse_u16(text + host_len + 1, 0, &prefix))
+        return ERR_BADARG;
+    if (prefix > bits)
+        return ERR_BADARG;
     out->prefix_len = (uint8_t)prefix;
     return 0;
 }
@@ -339,37 +323,23 @@ bool option_texts_is_equal(const struct option *row, const void *a, const void *
 
 /* ── host names or addresses with an optional port ── */
 
-/* Returns true if the first `len` bytes are a host name, an IPv4 address, or an IPv6 address in brackets. */
-static bool is_host(const char *host, size_t len)
+/* Returns true for a host name, an IPv4 address, or an IPv6 address in brackets. */
+static bool is_host(const struct host_port *parts)
 {
     uint8_t address[16];
-    char v6[INET6_ADDRSTRLEN];
-    if (len < 2 || host[0] != '[')
-        return len > 0 && len <= CONFIG_HOST_MAX && strspn(host, NAME_CHARS) >= len;
-    if (host[len - 1] != ']' || len - 2 >= sizeof(v6))
-        return false;
-    memcpy(v6, host + 1, len - 2);
-    v6[len - 2] = '\0';
-    return inet_pton(AF_INET6, v6, address) == 1;
+    if (parts->has_brackets)
+        return inet_pton(AF_INET6, parts->host, address) == 1;
+    size_t len = strlen(parts->host);
+    return len > 0 && len <= CONFIG_HOST_MAX && strspn(parts->host, NAME_CHARS) == len;
 }
 
 int option_host(const char *text, size_t *len, uint16_t *port)
 {
-    const char *bracket = strrchr(text, ']');
-    const char *colon = strrchr(text, ':');
-    bool has_port = colon != NULL && (bracket == NULL || colon > bracket); /* Other colons belong to an IPv6 address. */
-    if (has_port)
-        *len = (size_t)(colon - text);
-    else
-        *len = strlen(text);
-    if (!is_host(text, *len))
+    struct host_port parts;
+    if (!host_port_split(text, NULL, &parts) || !is_host(&parts))
         return ERR_BADARG;
-    if (!has_port)
-        return 0;
-    int rc = option_port(colon + 1, port);
-    if (rc != 0 || *port == 0)
-        return ERR_BADARG;
-    return 0;
+    *len = strlen(parts.host) + (parts.has_brackets ? strlen("[]") : 0);
+    return parts.port == NULL || number_parse_u16(parts.port, 1, port) ? 0 : ERR_BADARG;
 }
 
 /* ── string lists ── */

@@ -124,8 +124,6 @@ int option_list(const struct option *row, const char *value, void *base, option_
                 struct err *e) MUST_CHECK;
 /* Parses an address with an optional /prefix. Returns 0, or ERR_BADARG if it is invalid or has host bits set. */
 int option_network(const char *text, struct config_network *out, struct err *e) MUST_CHECK;
-/* Parses a decimal number from 0 to 65535, such as a port. Returns 0 or ERR_BADARG. */
-int option_port(const char *text, uint16_t *out) MUST_CHECK;
 /* Parses HOST[:PORT], such as "etcd-1.example:2379" or "[2001:db8::5]". Sets *len to the length of the host part, and
  * leaves *port unchanged if there is no port. Returns 0 or ERR_BADARG. */
 int option_host(const char *text, size_t *len, uint16_t *port) MUST_CHECK;

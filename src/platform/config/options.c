@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "base/duration.h"
+#include "base/text/number.h"
 #include "platform/config/option.h"
 
 #define AT(field)             .offset = offsetof(struct config, field)
@@ -11,14 +12,9 @@
 #define EXPIRY_SLICE 256
 
 /* Parses the first `len` bytes as a CPU number. */
-static int cpu_parse(const char *text, size_t len, unsigned *out)
+static bool cpu_parse(const char *text, size_t len, uint64_t *out)
 {
-    *out = 0;
-    if (len == 0 || len > 4 || strspn(text, "0123456789") < len)
-        return ERR_BADARG;
-    for (size_t i = 0; i < len; i++)
-        *out = *out * 10 + (unsigned)(text[i] - '0');
-    return *out < CONFIG_CPUS_MAX ? 0 : ERR_BADARG;
+    return len <= 4 && number_parse_bytes(text, len, 0, CONFIG_CPUS_MAX - 1, out);
 }
 
 static int cpu_add(struct config *c, unsigned cpu, struct err *e)
@@ -37,14 +33,13 @@ static int cpus_each(const struct option *row, const char *element, size_t i, vo
     const char *high_text = element; /* A single number is both ends of its range. */
     if (element[low_len] == '-')
         high_text += low_len + 1;
-    unsigned low, high;
-    int low_rc = cpu_parse(element, low_len, &low);
-    int high_rc = cpu_parse(high_text, strlen(high_text), &high);
-    if (low_rc != 0 || high_rc != 0 || low > high)
+    uint64_t low, high;
+    bool are_numbers = cpu_parse(element, low_len, &low) && cpu_parse(high_text, strlen(high_text), &high);
+    if (!are_numbers || low > high)
         return err_set(e, ERR_BADARG,
                        "invalid value \"%.40s\": expected no, or CPU numbers and ranges (such as 0,2-5) up to %d",
                        element, CONFIG_CPUS_MAX - 1);
-    for (unsigned cpu = low; cpu <= high; cpu++) {
+    for (unsigned cpu = (unsigned)low; cpu <= high; cpu++) {
         int rc = cpu_add(base, cpu, e);
         if (rc != 0)
             return rc;

@@ -3,7 +3,6 @@
  * Each type parses a string into its field and checks the option's bounds. Every error message describes a valid
  * value. */
 #include <ctype.h>
-#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,6 +10,7 @@
 
 #include "base/duration.h"
 #include "base/size.h"
+#include "base/text/number.h"
 #include "platform/config/option.h"
 #include "model/spec/spec.h"
 
@@ -66,22 +66,6 @@ static int out_of_bounds(const struct option *row, const char *value, const char
 
 /* ── numbers ── */
 
-/* Parses the decimal digits at the start of `text`, and sets *end behind them. Returns ERR_BADARG if there are none or
- * they overflow. By itself, strtoull would also accept leading white space and a sign. */
-static int number_parse(const char *text, uint64_t *out, const char **end)
-{
-    if (text[0] < '0' || text[0] > '9')
-        return ERR_BADARG;
-    errno = 0;
-    char *stop;
-    unsigned long long n = strtoull(text, &stop, 10);
-    if (errno != 0)
-        return ERR_BADARG;
-    *out = n;
-    *end = stop;
-    return 0;
-}
-
 static bool is_in_bounds(const struct option *row, uint64_t n)
 {
     return n >= row->min && n <= row->max;
@@ -89,9 +73,7 @@ static bool is_in_bounds(const struct option *row, uint64_t n)
 
 static int count_parse(const struct option *row, const char *value, uint64_t *out, struct err *e)
 {
-    const char *end;
-    int rc = number_parse(value, out, &end);
-    if (rc != 0 || *end != '\0' || !is_in_bounds(row, *out))
+    if (!number_parse(value, row->min, row->max, out))
         return out_of_bounds(row, value, "a whole number", e);
     return 0;
 }

@@ -21,6 +21,7 @@
 #include "base/minmax.h"
 #include "base/must.h"
 #include "base/text/ascii.h"
+#include "base/text/number.h"
 
 #define PREFIX         5          /* message prefix: compression flag and 32-bit length */
 #define STREAM_BYTES   (4 << 20)  /* flow control window of each stream */
@@ -263,15 +264,8 @@ static void decode_message(char out[ERR_TEXT_MAX], const uint8_t *text, size_t l
 /* Parses a status of up to three digits. Returns GRPC_INTERNAL for anything else. */
 static int parse_code(const uint8_t *text, size_t len)
 {
-    if (len == 0 || len > 3)
-        return GRPC_INTERNAL;
-    int n = 0;
-    for (size_t i = 0; i < len; i++) {
-        if (!ascii_is_digit(text[i]))
-            return GRPC_INTERNAL;
-        n = n * 10 + text[i] - '0';
-    }
-    return n;
+    uint64_t n;
+    return len <= 3 && number_parse_bytes(text, len, 0, 999, &n) ? (int)n : GRPC_INTERNAL;
 }
 
 /* Called by nghttp2 for each response header or trailer. Stores the HTTP status, gRPC status and error message in the

@@ -6,6 +6,7 @@
 
 #include <fcntl.h>
 #include <netinet/in.h>
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -13,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "base/text/number.h"
 #include "platform/net/listen.h"
 
 #define FIRST_FD 3
@@ -32,15 +34,11 @@ int inherited_add(struct inherited *set, int fd, enum socket_owner owner)
 /* Returns the number of descriptors that systemd has passed to this process. */
 static int count_passed(void)
 {
-    const char *pid = getenv("LISTEN_PID");
-    const char *count = getenv("LISTEN_FDS");
-    if (pid == NULL || count == NULL)
+    pid_t pid = (pid_t)number_or(getenv("LISTEN_PID"), INT_MAX, 0);
+    bool is_for_our_init = pid == 1 && getppid() == 1; /* see daemonize.h */
+    if (pid != getpid() && !is_for_our_init)
         return 0;
-    bool is_for_us = atoi(pid) == getpid();
-    bool is_for_our_init = atoi(pid) == 1 && getppid() == 1; /* see daemonize.h */
-    if (!is_for_us && !is_for_our_init)
-        return 0;
-    return atoi(count);
+    return (int)number_or(getenv("LISTEN_FDS"), INT_MAX, 0);
 }
 
 int inherited_from_systemd(struct inherited *set)

@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/number.h"
 #include "dns/resolv_conf.h"
 
 #define RESOLVED_FILE "/run/systemd/resolve/resolv.conf" /* Lists the upstreams of systemd-resolved. */
@@ -25,7 +26,7 @@ static uint32_t scope_of(const char *text)
         return 0;
     uint32_t index = if_nametoindex(percent + 1);
     if (index == 0) /* systemd-resolved writes the index instead of the name. */
-        index = (uint32_t)strtoul(percent + 1, NULL, 10);
+        index = (uint32_t)number_at_start(percent + 1);
     return index;
 }
 
@@ -38,15 +39,15 @@ void name_servers_add(struct server_list *list, const char *text)
     server_list_add(list, &server);
 }
 
-void name_servers_print(FILE *f, const char *keyword, const struct server_list *list)
+void name_servers_print(struct buf *out, const char *keyword, const struct server_list *list)
 {
     for (const struct forward_server *s = list->servers; s < list->servers + list->n; s++) {
         char address[INET6_ADDRSTRLEN], interface[IF_NAMESIZE];
         inet_ntop(s->is_v6 ? AF_INET6 : AF_INET, s->address, address, sizeof(address));
         if (s->scope != 0 && if_indextoname(s->scope, interface) != NULL)
-            fprintf(f, "%s %s%%%s\n", keyword, address, interface);
+            buf_printf(out, "%s %s%%%s\n", keyword, address, interface);
         else
-            fprintf(f, "%s %s\n", keyword, address);
+            buf_printf(out, "%s %s\n", keyword, address);
     }
 }
 

@@ -4,6 +4,7 @@
 
 #include <stdio.h>
 
+#include "base/buf.h"
 #include "base/err.h"
 #include "dns/upstream.h"
 
@@ -18,8 +19,8 @@ void name_servers_read_search(const char *path, struct search_list *out);
 
 /* Appends an address such as "192.0.2.1" or "fe80::1%eth0", with port 53. Ignores other text. */
 void name_servers_add(struct server_list *list, const char *text);
-/* Writes a line with `keyword` and the address for each server. */
-void name_servers_print(FILE *f, const char *keyword, const struct server_list *list);
+/* Appends a line with `keyword` and the address for each server. */
+void name_servers_print(struct buf *out, const char *keyword, const struct server_list *list);
 
 struct name_servers_record {
     struct server_list list;

@@ -15,13 +15,14 @@
 #include <limits.h>
 #include <pthread.h>
 #include <signal.h>
-#include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
+
+#include "base/text/number.h"
 
 #define EXIT_CANNOT_RUN 127
 #define FILES_SOFT      1024 /* the usual descriptor limit; the server's own is far higher than programs expect */
@@ -61,7 +62,7 @@ static void close_entries(const char *entries, long len, int directory)
 {
     for (long at = 0; at < len;) {
         const struct kernel_dirent *entry = (const void *)(entries + at);
-        int fd = atoi(entry->name);
+        int fd = (int)number_at_start(entry->name);
         if (fd > STDERR_FILENO && fd != directory)
             close(fd);
         at += entry->size;

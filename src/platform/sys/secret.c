@@ -10,25 +10,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/io/file.h"
+
 #define KEY_FILE_MAX      (1024 * 1024)
 #define PASSWORD_MAX      512
 #define PASSWORD_FILE_MAX 4096
-
-/* Reads until end of file or `cap` bytes. Returns the byte count, or -1 with errno set. */
-static ssize_t read_up_to(int fd, char *out, size_t cap)
-{
-    size_t len = 0;
-    while (len < cap) {
-        ssize_t n = read(fd, out + len, cap - len);
-        if (n == 0)
-            break;
-        if (n > 0)
-            len += (size_t)n;
-        else if (errno != EINTR)
-            return -1;
-    }
-    return (ssize_t)len;
-}
 
 /* Describes the error in errno for the file that `option` names, and returns ERR_IO. */
 static int fail(const char *path, const char *option, struct err *e)
@@ -46,24 +32,23 @@ static int load_fd(int fd, const char *path, const char *option, size_t max, boo
         return fail(path, option, e);
     if (is_private && (st.st_mode & (S_IRWXO | S_IWGRP)) != 0)
         return err_set(e, ERR_BADARG, "%s %s is accessible to other users; run chmod 0640 %s", option, path, path);
-    char *text = malloc(max + 2); /* one byte to detect a larger file, and one for the NUL */
-    if (text == NULL)
+    struct buf text;
+    buf_init(&text, max);
+    if (buf_reserve(&text, max) == NULL) /* A buffer that grows would leave copies of the secret in the heap. */
         return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
-    ssize_t n = read_up_to(fd, text, max + 1);
-    if (n < 0) {
-        int rc = fail(path, option, e);
-        explicit_bzero(text, max + 1);
-        free(text);
-        return rc;
+    int rc = file_read_fd(fd, &text);
+    text.data[text.len] = '\0'; /* A buffer always has a spare byte. */
+    if (rc == 0) {
+        *out = (char *)text.data;
+        *len = text.len;
+        return 0;
     }
-    text[n] = '\0';
-    if ((size_t)n > max) {
-        secret_free(text);
-        return err_set(e, ERR_BADARG, "%s %s: the file exceeds %zu bytes", option, path, max);
-    }
-    *out = text;
-    *len = (size_t)n;
-    return 0;
+    if (rc == ERR_LIMIT)
+        rc = err_set(e, ERR_BADARG, "%s %s: the file exceeds %zu bytes", option, path, max);
+    else
+        rc = fail(path, option, e);
+    secret_free(text.data);
+    return rc;
 }
 
 int secret_load(const char *path, const char *option, size_t max, bool is_private, char **out, size_t *len,

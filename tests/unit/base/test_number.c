@@ -33,6 +33,7 @@ static void bounds_are_inclusive(void **state)
     assert_false(number_parse_u16("0", 1, &port));
     assert_true(number_parse_u16("65535", 1, &port));
     assert_false(number_parse_u16("65536", 0, &port));
+    assert_false(number_parse_u16("000001", 0, &port));
     assert_int_equal(port, 65535);
     assert_int_equal(number_or("6", 5, 7), 7);
     assert_int_equal(number_or(NULL, 5, 7), 7);

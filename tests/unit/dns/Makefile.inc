@@ -9,4 +9,4 @@ unit_tests += \
 tests_unit_dns_test_cookie_SOURCES = tests/unit/dns/test_cookie.c $(dns_fixture)
 tests_unit_dns_test_heap_SOURCES = tests/unit/dns/test_heap.c $(heap)
 tests_unit_dns_test_heap_LDFLAGS = $(WRAP_HEAP)
-tests_unit_dns_test_zone_LDADD = libdns_io.a $(LDADD)
+tests_unit_dns_test_zone_LDADD = libdns_io.a libbase_io.a $(LDADD)

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "agent/manifest.h"
+#include "base/backoff.h"
 #include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
@@ -295,7 +296,7 @@ static void retry_inspection(struct container *c, const char *reason)
     if (c->retry_ms == reported_retry_ms && c->engine->state == ENGINE_UP)
         log_event(is_dry_run ? LOG_LEVEL_ERROR : LOG_LEVEL_WARN, "container_not_inspected", "container", c->name,
                   "reason", reason, NULL);
-    c->retry_ms = MIN(MAX(2 * c->retry_ms, RETRY_MIN_MS), RETRY_MAX_MS);
+    c->retry_ms = backoff_double(c->retry_ms, RETRY_MIN_MS, RETRY_MAX_MS);
     c->inspect_at_ms = clock_mono_ms() + c->retry_ms;
     settle(c);
 }

@@ -12,6 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/backoff.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
 
@@ -111,7 +112,7 @@ static void end_listing(struct engine_link *engine)
     engine->state = ENGINE_UP;
     engine->has_reported = false;
     if (engine->list_interval_ms > LIST_INTERVAL_MIN_MS) /* The connection has lasted. */
-        engine->retry_ms = RETRY_MIN_MS;
+        engine->retry_ms = 0;
     schedule(engine, engine->list_interval_ms);
     engine->list_interval_ms = MIN(2 * engine->list_interval_ms, LIST_INTERVAL_MAX_MS);
     engine->o.callbacks->on_listed(engine->o.arg, engine);
@@ -251,8 +252,8 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int revents)
     case ENGINE_STEP_RESET:
         cancel_requests(engine);
         engine->step = ENGINE_STEP_CONNECT;
+        engine->retry_ms = backoff_double(engine->retry_ms, RETRY_MIN_MS, RETRY_MAX_MS);
         schedule(engine, engine->retry_ms);
-        engine->retry_ms = MIN(2 * engine->retry_ms, RETRY_MAX_MS);
         break;
     }
 }
@@ -264,7 +265,7 @@ int engine_start(struct engine_link *engine, const struct engine_options *o, str
         return err_set(e, ERR_BADARG,
                        "invalid engine \"%.120s\": expected the path of a Unix socket, of at most %zu bytes", o->socket,
                        sizeof(engine->socket) - 1);
-    *engine = (struct engine_link){.o = *o, .retry_ms = RETRY_MIN_MS};
+    *engine = (struct engine_link){.o = *o};
     strcpy(engine->socket, path);
     engine->o.socket = engine->socket;
     ev_init(&engine->timer, on_timer);

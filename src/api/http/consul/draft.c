@@ -2,8 +2,9 @@
 #include "api/http/consul/draft.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
+
+#include "base/text/number.h"
 
 #define DECODE_FAILED "Request decode failed"
 
@@ -244,7 +245,7 @@ static bool moves_secrets(const struct check_spec *c, const struct instance_spec
     if (follows_address && strcmp(spec_address(old, text), in->address) != 0)
         return true;
     bool follows_port = c->port == 0;
-    return follows_port && old->port != strtoul(in->port, NULL, 10);
+    return follows_port && old->port != number_at_start(in->port);
 }
 
 /* Returns true if copy_checks put the check into the input. It borrows the text, so the pointers are equal. */

@@ -2,11 +2,13 @@
  * because a few bytes can make it use exponential time and memory. */
 #include "api/http/consul/regex.h"
 
+#include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/minmax.h"
 #include "base/text/ascii.h"
+#include "base/text/number.h"
 
 #define STEPS_MAX 256 /* atoms and class members after expanding {n,m}; bounds the compile time and the recursion */
 #define N_ASCII   128
@@ -189,11 +191,8 @@ static struct regex_part concatenate(struct regex *re, struct regex_part a, stru
 /* Consumes and returns a decimal number. Returns NO_COUNT if none is next. */
 static long parse_count(struct regex_parser *p)
 {
-    if (!ascii_is_digit(*p->at))
-        return NO_COUNT;
-    long n = strtol(p->at, NULL, 10);
-    p->at += strspn(p->at, "0123456789");
-    return n;
+    uint64_t n;
+    return number_scan(&p->at, LONG_MAX, &n) ? (long)n : NO_COUNT;
 }
 
 /* Parses *, +, ? or {n,m} into the smallest and largest number of repetitions; a *max of NO_COUNT means no limit.

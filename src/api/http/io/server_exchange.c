@@ -14,6 +14,7 @@
 #include <strings.h>
 
 #include "base/minmax.h"
+#include "base/text/number.h"
 #include "api/http/io/server_private.h"
 
 #define CHECK_PATH         "/v1/agent/check/"
@@ -336,7 +337,7 @@ static void read_headers(struct exchange *x, const char *method)
     struct header_counts n = {.length = 0};
     (void)MHD_get_connection_values(x->connection, MHD_HEADER_KIND, count_header, &n);
     x->has_duplicate_headers = n.length > 1 || n.host > 1;
-    x->is_too_large = length != NULL && strtoull(length, NULL, 10) > BODY_MAX;
+    x->is_too_large = length != NULL && number_at_start(length) > BODY_MAX;
 }
 
 /* Returns true if the request is rejected without reading its body, upon which libmicrohttpd closes the connection. A

@@ -13,12 +13,12 @@
 #include <stdlib.h>
 
 #include "base/minmax.h"
+#include "base/text/number.h"
 #include "api/http/native/native.h"
 #include "api/render/change_cursor.h"
 
 #define KEEPALIVE_MS 25000 /* proxies close connections that are idle for 30 to 60 s */
 #define STEP_MS      1000  /* batches keepalives, because libmicrohttpd scans all suspended connections to resume one */
-#define NUMBER_LEN   19    /* maximum digits in a numeric parameter */
 
 struct sse_stream {
     struct http_stream stream;
@@ -195,17 +195,6 @@ static void free_stream(struct http_stream *s)
     free(sse);
 }
 
-/* Returns 0 if `text` is NULL or not a decimal number. */
-static uint64_t read_number(const char *text)
-{
-    if (text == NULL)
-        return 0;
-    size_t n_digits = strspn(text, "0123456789");
-    if (n_digits > NUMBER_LEN || text[n_digits] != '\0')
-        return 0;
-    return strtoull(text, NULL, 10);
-}
-
 /* Returns the revision to resume from, or 0 to force a snapshot if the client sent none or a future one. With ?last=N,
  * a new stream starts early enough to include the latest N changes. */
 static uint64_t first_revision(const struct http_call *call)
@@ -213,8 +202,8 @@ static uint64_t first_revision(const struct http_call *call)
     const struct core_deps *deps = call->server->deps;
     const char *last_event_id = call->request->last_event_id;
     bool is_reconnecting = last_event_id != NULL;
-    uint64_t from = read_number(is_reconnecting ? last_event_id : http_param(call, "from"));
-    uint64_t n_last = read_number(http_param(call, "last"));
+    uint64_t from = number_or(is_reconnecting ? last_event_id : http_param(call, "from"), INT64_MAX, 0);
+    uint64_t n_last = number_or(http_param(call, "last"), UINT64_MAX, 0);
     if (from > registry_revision(deps->registry))
         return 0;
     if (is_reconnecting || n_last == 0)

@@ -1,8 +1,8 @@
 /* GET /v1/history: returns recent alerts and recoveries, like the EVENTS command in rollcall-protocol(7). Omits
  * services that the token may not read. GET /v1/queries: reads the query log, like QUERIES. */
-#include <stdlib.h>
 
 #include "api/http/native/native.h"
+#include "base/text/number.h"
 #include "nameserver/querylog/querylog.h"
 #include "api/render/event_cursor.h"
 
@@ -25,10 +25,9 @@ enum http_outcome api_history(struct http_call *call)
             return http_fail(call, 403, "Permission denied");
     }
     if (count_text != NULL) {
-        size_t n_digits = strspn(count_text, "0123456789");
-        if (n_digits == 0 || count_text[n_digits] != '\0')
+        if (!number_is_digits(count_text))
             return http_fail(call, 400, "invalid count: expected a number");
-        count = strtoull(count_text, NULL, 10);
+        count = number_at_start(count_text);
     }
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;

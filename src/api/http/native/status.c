@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/fair.h"
 #include "base/hash.h"
 #include "control/notify/alerts.h"
 
@@ -73,8 +74,8 @@ static void add_candidate(struct series_candidates *c, const char *name, const s
 {
     const char *token = s != NULL ? token_of(s) : "";
     uint16_t *n_own = &c->n_first[hash_bytes(token, strlen(token), 0) % TOKEN_SLOTS];
-    uint64_t n_free = LABELLED_MAX - c->first.n;
-    if (*n_own < n_free) {
+    int64_t n_others = (int64_t)c->first.n - *n_own;
+    if (*n_own < fair_half(LABELLED_MAX, n_others)) {
         add_name(&c->first, name);
         (*n_own)++;
     } else {

@@ -1,10 +1,10 @@
 /* Connects the core to the prober, keeps the prober's guard current, and logs probes that are delayed. */
 #include "control/core/io/probes.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/log.h"
+#include "base/text/number.h"
 #include "control/core/core.h"
 #include "platform/etcd/options.h"
 #include "control/health/guard.h"
@@ -160,7 +160,7 @@ static void add_etcd(struct guard *g, const struct config_etcd *etcd)
         if (config_listen_parse(etcd->endpoints[i], &at, NULL) == 0) {
             add_endpoints(g, GUARD_ETCD, &at, 1);
         } else { /* NAME:PORT, of which only the port is known */
-            at = (struct config_listen){.port = (uint16_t)atoi(strrchr(etcd->endpoints[i], ':') + 1)};
+            at = (struct config_listen){.port = (uint16_t)number_at_start(strrchr(etcd->endpoints[i], ':') + 1)};
             add_endpoints(g, GUARD_ETCD_NAME, &at, 1);
         }
     }

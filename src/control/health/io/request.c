@@ -4,10 +4,10 @@
 
 #include <openssl/evp.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/minmax.h"
+#include "base/text/number.h"
 
 #define BASIC                    "Authorization: Basic "
 #define HEADER_MAX               (2 * CHECK_SPEC_TEXT_MAX) /* allows for Base64 */
@@ -64,7 +64,7 @@ static int set_url(struct probe_request *r, const char *url, unsigned flags)
         code = curl_url_get(r->url, CURLUPART_PORT, &port, CURLU_DEFAULT_PORT);
     int rc = ERR_BADARG;
     if (code == CURLUE_OK)
-        rc = set_origin(r, scheme, host, (unsigned)atoi(port));
+        rc = set_origin(r, scheme, host, (unsigned)number_at_start(port));
     else if (code == CURLUE_OUT_OF_MEMORY)
         rc = ERR_NOMEM;
     curl_free(scheme);

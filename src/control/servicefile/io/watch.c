@@ -25,6 +25,7 @@
 
 #include "base/buf.h"
 #include "base/hash.h"
+#include "base/io/file.h"
 #include "base/list.h"
 #include "control/servicefile/file.h"
 
@@ -32,7 +33,6 @@
 #define DELAY_MAX_S 1.0 /* maximum delay of a rescan while events keep arriving */
 #define POLL_S      5.0 /* rescan interval if watching is impossible or memory ran out */
 
-#define READ_BYTES  65536 /* the size of one read */
 #define SMALL_BYTES 16384 /* JSON that takes about 2 ms to apply */
 #define ENTRY_BYTES 256   /* the cost of a directory entry, as bytes of JSON */
 
@@ -64,20 +64,10 @@ static int read_all(int fd, struct stat *st, struct buf *out, struct err *e)
         return err_set(e, ERR_IO, "%s", strerror(errno));
     if (!S_ISREG(st->st_mode))
         return err_set(e, ERR_IO, "not a regular file");
-    for (;;) {
-        uint8_t *buffer = buf_reserve(out, READ_BYTES);
-        if (buffer == NULL && out->len + READ_BYTES > out->limit)
-            return err_set(e, ERR_LIMIT, "more than %d bytes", SERVICE_FILE_MAX);
-        if (buffer == NULL)
-            return err_set(e, ERR_NOMEM, "out of memory");
-        ssize_t n = read(fd, buffer, READ_BYTES);
-        if (n < 0 && errno != EINTR)
-            return err_set(e, ERR_IO, "%s", strerror(errno));
-        if (n == 0)
-            return 0;
-        if (n > 0)
-            out->len += (size_t)n;
-    }
+    int rc = file_read_fd(fd, out);
+    if (rc == ERR_LIMIT)
+        return err_set(e, rc, "more than %d bytes", SERVICE_FILE_MAX);
+    return rc == 0 ? 0 : err_set(e, rc, "%s", strerror(errno));
 }
 
 /* Reads one file and passes its contents or error to `each`. Returns ERR_NOTFOUND if the file no longer exists. */
@@ -89,7 +79,7 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
     int fd = openat(dir, name, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
     if (fd < 0 && errno == ENOENT)
         return ERR_NOTFOUND;
-    buf_init(&text, SERVICE_FILE_MAX + READ_BYTES);
+    buf_init(&text, SERVICE_FILE_MAX);
     int rc;
     if (fd < 0) {
         rc = err_set(&e, ERR_IO, "%s", strerror(errno));
@@ -173,11 +163,7 @@ char *services_dir_id(const char *path, char out[SERVICES_DIR_ID_SIZE])
     out[0] = '\0';
     if (path == NULL || stat(path, &st) != 0)
         return out;
-    int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return out;
-    ssize_t len = read(fd, boot_id, sizeof(boot_id));
-    close(fd);
+    ssize_t len = file_read_start("/proc/sys/kernel/random/boot_id", 0, boot_id, sizeof(boot_id));
     if (len <= 0)
         return out;
     const uint64_t parts[] = {hash_bytes(boot_id, (size_t)len, 0), st.st_dev, st.st_ino};

@@ -12,7 +12,6 @@
 #include "control/store/io/sqlite_file.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -20,6 +19,7 @@
 #include <unistd.h>
 
 #include "base/io/clock.h"
+#include "base/io/file.h"
 #include "base/log.h"
 #include "base/minmax.h"
 #include "control/store/io/sqlite_open.h"
@@ -59,15 +59,10 @@ static int db_error(struct sqlite_file *f, struct err *e)
 
 /* ── the previous heartbeat ── */
 
-/* Reads the kernel's boot ID into f->boot_id, which must be zeroed. It stays empty if the kernel provides none. */
+/* Reads the kernel's boot ID into f->boot_id. It is empty if the kernel provides none. */
 static void read_boot_id(struct sqlite_file *f)
 {
-    int fd = open("/proc/sys/kernel/random/boot_id", O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return;
-    (void)!read(fd, f->boot_id, sizeof(f->boot_id) - 1);
-    f->boot_id[strcspn(f->boot_id, "\n")] = '\0';
-    close(fd);
+    (void)file_read_line("/proc/sys/kernel/random/boot_id", f->boot_id, sizeof(f->boot_id));
 }
 
 /* Returns the time since `then_ms`, or UINT64_MAX if that is negative or in the future. */

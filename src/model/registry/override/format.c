@@ -11,13 +11,11 @@
 #include "model/registry/override/override.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/number.h"
 #include "base/writer.h"
-
-#define NUMBER_DIGITS_MAX 5
 
 static const char *const target_names[] = {
     [OVERRIDE_INSTANCE] = "instance", [OVERRIDE_SERVICE] = "service", [OVERRIDE_HOST] = "host"};
@@ -52,15 +50,11 @@ const char *override_event_name(const struct override *o, bool is_deleted)
 /* ── requests ── */
 
 /* Parses a decimal number from `min` to UINT16_MAX. `what` names it in the error. */
-static int parse_number(const char *text, const char *what, unsigned min, uint16_t *out, struct err *e)
+static int parse_number(const char *text, const char *what, uint16_t min, uint16_t *out, struct err *e)
 {
-    size_t n_digits = strspn(text, "0123456789");
-    bool is_number = n_digits > 0 && n_digits <= NUMBER_DIGITS_MAX && text[n_digits] == '\0';
-    unsigned long n = strtoul(text, NULL, 10);
-    if (!is_number || n < min || n > UINT16_MAX)
+    if (!number_parse_u16(text, min, out))
         return err_set(e, ERR_BADARG, "invalid %s \"%.32s\": expected a number from %u to %u", what, text, min,
                        UINT16_MAX);
-    *out = (uint16_t)n;
     return 0;
 }
 

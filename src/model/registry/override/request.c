@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/fair.h"
 #include "base/must.h"
 #include "model/registry/emit.h"
 #include "model/registry/quota/enforce.h"
@@ -96,7 +97,7 @@ static bool has_used_share(const struct registry *r, const char *token, uint32_t
         if (strcmp(o->token, token) != 0)
             n_others++;
     uint32_t n_own = n_all - n_others;
-    return 2 * n_own + n_others >= max;
+    return n_own >= fair_half(max, n_others);
 }
 
 /* Returns ERR_LIMIT if there is no room for `o` as a new override. */

@@ -3,10 +3,10 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/must.h"
+#include "base/text/number.h"
 #include "model/registry/store.h"
 
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-@"
@@ -71,12 +71,13 @@ static bool decode_value(const struct registry_setting *s, struct stored_token *
     char text[TOKEN_VALUE_MAX];
     if (!copy_text(s, text))
         return false;
-    size_t n_digits = strspn(text, "0123456789");
-    if (n_digits == 0 || n_digits > TIME_DIGITS_MAX || text[n_digits] != ' ')
+    const char *after_time = text;
+    if (!number_scan(&after_time, UINT64_MAX, &out->time_us))
         return false;
-    out->time_us = strtoull(text, NULL, 10);
+    if (after_time - text > TIME_DIGITS_MAX || *after_time != ' ')
+        return false;
 
-    const char *hash = text + n_digits + 1;
+    const char *hash = after_time + 1;
     if (!token_hash_is_valid(hash, strcspn(hash, ", ")))
         return false;
     out->hash = s->value + (hash - text);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/duration.h"
+#include "base/fair.h"
 #include "base/must.h"
 #include "model/registry/emit.h"
 #include "model/registry/entry.h"
@@ -194,9 +195,9 @@ static int add_service(struct registry *r, const char *name, const struct instan
     service_charge(r, *out, spec);
     if ((*out)->account == NULL)
         return 0;
-    size_t n_created_before = (*out)->account->n_services - 1;
-    size_t n_free = max - r->services.len;
-    if (n_created_before <= n_free)
+    int64_t n_own = (int64_t)(*out)->account->n_services;
+    int64_t n_others = (int64_t)r->services.len - n_own;
+    if (n_own <= fair_half(max, n_others))
         return 0;
     service_discard_if_unused(r, *out);
     return err_set(x, ERR_LIMIT, "cannot add a service: token \"%s\" has used its share of [registry] max_services",

@@ -3,11 +3,10 @@
 #include "nameserver/forward/io/defaults_file.h"
 
 #include <errno.h>
-#include <limits.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
+#include "base/io/file.h"
 #include "platform/net/name_servers.h"
 
 #define VERSION_LINE "version 1\n"
@@ -56,35 +55,22 @@ int defaults_file_read(const char *path, struct defaults_memory *out)
     return rc;
 }
 
-static void print_memory(FILE *f, const struct defaults_memory *memory)
-{
-    fputs(VERSION_LINE, f);
-    if (memory->is_switched)
-        fputs("switched\n", f);
-    if (memory->was_tunneled)
-        fputs("tunneled\n", f);
-    if (memory->was_connected)
-        fputs("connected\n", f);
-    name_servers_print(f, "nameserver", &memory->saved);
-    name_servers_print(f, "recorded", &memory->recorded);
-    name_servers_print(f, "older", &memory->older);
-    name_servers_print(f, "peer", &memory->peers);
-}
-
 int defaults_file_write(const char *path, const struct defaults_memory *memory)
 {
-    char temporary[PATH_MAX];
-    snprintf(temporary, sizeof(temporary), "%s.new", path);
-    (void)unlink(temporary);
-    FILE *f = fopen(temporary, "wxe");
-    if (f == NULL)
-        return ERR_IO;
-    print_memory(f, memory);
-    bool is_written = fflush(f) == 0 && fsync(fileno(f)) == 0;
-    bool is_closed = fclose(f) == 0;
-    if (!is_written || !is_closed)
-        return ERR_IO;
-    if (rename(temporary, path) != 0)
-        return ERR_IO;
-    return 0;
+    struct buf text;
+    buf_init(&text, 0);
+    buf_puts(&text, VERSION_LINE);
+    if (memory->is_switched)
+        buf_puts(&text, "switched\n");
+    if (memory->was_tunneled)
+        buf_puts(&text, "tunneled\n");
+    if (memory->was_connected)
+        buf_puts(&text, "connected\n");
+    name_servers_print(&text, "nameserver", &memory->saved);
+    name_servers_print(&text, "recorded", &memory->recorded);
+    name_servers_print(&text, "older", &memory->older);
+    name_servers_print(&text, "peer", &memory->peers);
+    int rc = text.failed ? ERR_IO : file_replace(path, text.data, text.len, 0666, FILE_SYNC);
+    buf_fini(&text);
+    return rc;
 }

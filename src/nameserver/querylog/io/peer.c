@@ -16,6 +16,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/text/number.h"
+
 static bool is_operator_user(uid_t user)
 {
     return user == 0 || user == geteuid();
@@ -110,7 +112,7 @@ static bool may_be_own_socket(uint32_t inode)
     bool is_own = false;
     for (const struct dirent *entry = readdir(descriptors); entry != NULL; entry = readdir(descriptors)) {
         struct stat st;
-        if (fstat(atoi(entry->d_name), &st) == 0 && S_ISSOCK(st.st_mode))
+        if (fstat((int)number_at_start(entry->d_name), &st) == 0 && S_ISSOCK(st.st_mode))
             is_own |= st.st_ino == inode;
     }
     closedir(descriptors);

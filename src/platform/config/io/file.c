@@ -9,6 +9,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/io/file.h"
+
 #define DROP_IN_SUFFIX ".conf"
 #define FILES_MAX      (CONFIG_DROP_INS_MAX + 2) /* with the main file and a user's file */
 
@@ -20,29 +22,6 @@ struct files {
     size_t n;
 };
 
-/* Appends the file to `text`. Returns 0, ERR_IO, or ERR_LIMIT if the buffer cannot hold it. */
-static int file_read(const char *path, struct buf *text, struct err *e)
-{
-    FILE *file = fopen(path, "re");
-    if (file == NULL)
-        return err_set(e, ERR_IO, "cannot open %s: %s", path, strerror(errno));
-    char block[4096];
-    while (!text->failed) {
-        size_t n = fread(block, 1, sizeof(block), file);
-        if (n == 0)
-            break;
-        buf_append(text, block, n);
-    }
-    int rc = 0;
-    if (ferror(file))
-        rc = err_set(e, ERR_IO, "cannot read %s: %s", path, strerror(errno));
-    fclose(file);
-    if (rc == 0 && text->failed)
-        rc = err_set(e, ERR_LIMIT, "%s is too large: a configuration file is limited to %d bytes", path,
-                     CONFIG_FILE_MAX);
-    return rc;
-}
-
 /* Reads the file `path` as the next layer. */
 static int files_add(struct files *f, const char *path, struct err *e)
 {
@@ -52,9 +31,13 @@ static int files_add(struct files *f, const char *path, struct err *e)
     f->paths[f->n] = label;
     struct buf *text = &f->texts[f->n];
     buf_init(text, CONFIG_FILE_MAX);
-    int rc = file_read(path, text, e);
+    int rc = file_read(path, text);
     f->layers[f->n++] = (struct config_layer){.label = label, .text = buf_cstr(text), .len = text->len};
-    return rc;
+    if (rc == ERR_LIMIT)
+        return err_set(e, rc, "%s is too large: a configuration file is limited to %d bytes", path, CONFIG_FILE_MAX);
+    if (rc != 0)
+        return err_set(e, rc, "cannot read %s: %s", path, strerror(errno));
+    return 0;
 }
 
 static void files_fini(struct files *f)
@@ -167,7 +150,7 @@ static int files_add_named(struct files *f, const char *name, struct err *e)
     if (name[0] == '/')
         return files_add(f, name, e);
     if (getcwd(directory, sizeof(directory)) == NULL)
-        return err_set(e, ERR_IO, "cannot open %s: %s", name, strerror(errno));
+        return err_set(e, ERR_IO, "cannot read %s: %s", name, strerror(errno));
     snprintf(path, sizeof(path), "%s/%s", directory, name);
     return files_add(f, path, e);
 }

@@ -15,16 +15,18 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "base/minmax.h"
+#include "base/text/host_port.h"
+#include "base/text/number.h"
 
 #define CONNECT_MS     2000
 #define STAGGER_MS     300
 #define NO_LEADER_MS   2500
 #define BACKOFF_MIN_MS 100
 #define BACKOFF_MAX_MS 2000
-#define DOUBLINGS_MAX  5           /* Enough to reach BACKOFF_MAX_MS. */
 #define BUFFERED_MAX   (64u << 20) /* Maximum bytes buffered for incomplete responses. */
 
 /* ── member selection ── */
@@ -94,10 +96,8 @@ static void on_dispatch(struct ev_loop *loop, ev_timer *timer, int events)
 static void back_off(struct etcd_endpoint *p, const char *reason)
 {
     struct etcd_client *c = p->client;
-    uint32_t doubled_ms = BACKOFF_MIN_MS << MIN(p->failures, DOUBLINGS_MAX);
-    uint32_t delay_ms = MIN(doubled_ms, BACKOFF_MAX_MS);
-    p->failures++;
-    p->retry_ms = clock_mono_ms() + delay_ms / 2 + rng_below(&c->rng, delay_ms / 2 + 1);
+    p->backoff_ms = backoff_double(p->backoff_ms, BACKOFF_MIN_MS, BACKOFF_MAX_MS);
+    p->retry_ms = clock_mono_ms() + p->backoff_ms / 2 + rng_below(&c->rng, p->backoff_ms / 2 + 1);
     snprintf(c->last_error, sizeof(c->last_error), "%.100s: %s", p->text, reason);
     if (c->current != p)
         return;
@@ -152,7 +152,7 @@ int etcd_endpoint_connect(struct etcd_endpoint *p)
 void etcd_endpoint_succeeded(struct etcd_endpoint *p)
 {
     p->healthy_ms = clock_mono_ms();
-    p->failures = 0;
+    p->backoff_ms = 0;
 }
 
 void etcd_endpoint_failed(struct etcd_endpoint *p, const char *reason)
@@ -185,17 +185,6 @@ static int skip_scheme(const char **text, bool has_tls, struct err *e)
     return 0;
 }
 
-/* Parses what follows the host: ":PORT", or nothing for the default port. Returns false if it is invalid. */
-static bool parse_port(const char *text, uint16_t *out)
-{
-    unsigned port = ETCD_PORT;
-    char trailing;
-    if (text[0] != '\0' && sscanf(text, ":%5u%c", &port, &trailing) != 1)
-        return false;
-    *out = (uint16_t)port;
-    return port > 0 && port <= UINT16_MAX;
-}
-
 /* Parses an endpoint such as "https://etcd-1:2379", "[2001:db8::1]" or "10.0.0.1". */
 static int parse_endpoint(const char *text, bool has_tls, struct etcd_endpoint *p, struct err *e)
 {
@@ -203,16 +192,15 @@ static int parse_endpoint(const char *text, bool has_tls, struct etcd_endpoint *
     int rc = skip_scheme(&authority, has_tls, e);
     if (rc != 0)
         return rc;
-    char after_host[8] = "";
-    bool is_ipv6 = authority[0] == '[';
-    int n_fields;
-    if (is_ipv6)
-        n_fields = sscanf(authority, "[%255[0-9a-fA-F:.]]%7s", p->host, after_host);
-    else
-        n_fields = sscanf(authority, "%255[^][:/ ]%7s", p->host, after_host);
-    if (n_fields < 1 || !parse_port(after_host, &p->port))
+    struct host_port parts;
+    bool has_host = host_port_split(authority, NULL, &parts) && parts.host[0] != '\0';
+    bool has_stray_characters = strpbrk(parts.host, parts.has_brackets ? "/ " : "/ :") != NULL;
+    p->port = ETCD_PORT;
+    bool is_port_valid = parts.port == NULL || number_parse_u16(parts.port, 1, &p->port);
+    if (!has_host || has_stray_characters || !is_port_valid)
         return err_set(e, ERR_BADARG, "invalid endpoint %s: expected host or host:port", text);
-    if (is_ipv6)
+    strcpy(p->host, parts.host);
+    if (parts.has_brackets)
         snprintf(p->text, sizeof(p->text), "[%s]:%u", p->host, p->port);
     else
         snprintf(p->text, sizeof(p->text), "%s:%u", p->host, p->port);

@@ -19,7 +19,7 @@ struct etcd_endpoint {
     char host[GRPC_HOST_MAX + 1], text[GRPC_HOST_MAX + 10]; /* `text` is "host:port", for messages. */
     uint16_t port;
     struct grpc *grpc;              /* NULL while disconnected. */
-    unsigned failures;              /* Failures since the member last proved that it has a leader. */
+    uint32_t backoff_ms;            /* Grows with each failure, until the member proves that it has a leader. */
     uint64_t retry_ms;              /* The member is not used before this time (backoff). */
     uint64_t healthy_ms;            /* When the member was selected or last proved that it has a leader. */
     struct grpc *probe;             /* The connection that fetches the member's certificate, or NULL. */

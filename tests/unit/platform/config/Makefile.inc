@@ -16,4 +16,4 @@ tests_unit_platform_config_test_rules_SOURCES = tests/unit/platform/config/test_
 tests_unit_platform_config_test_shared_SOURCES = tests/unit/platform/config/test_shared.c src/daemon/schema.c $(heap)
 tests_unit_platform_config_test_shared_LDFLAGS = $(WRAP_HEAP)
 tests_unit_platform_config_test_text_SOURCES = tests/unit/platform/config/test_text.c $(config_fixture)
-tests_unit_platform_config_test_text_LDADD = libconfig_io.a $(LDADD)
+tests_unit_platform_config_test_text_LDADD = libconfig_io.a libbase_io.a $(LDADD)

@@ -193,7 +193,7 @@ static void file_errors_include_the_path(void **state)
     struct err e;
     struct config_source src = {.schema = &daemon_schema, .path = "/nonexistent/rollcalld.conf"};
     assert_int_equal(config_load(&src, &c, &e), ERR_IO);
-    assert_string_equal(e.text, "cannot open /nonexistent/rollcalld.conf: No such file or directory");
+    assert_string_equal(e.text, "cannot read /nonexistent/rollcalld.conf: No such file or directory");
     src.path = "/";
     assert_int_equal(config_load(&src, &c, &e), ERR_IO);
     assert_string_equal(e.text, "cannot read /: Is a directory");
