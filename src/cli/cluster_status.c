@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/number.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
 #include "cluster/cluster.h"
@@ -70,9 +71,9 @@ bool cluster_summary_add(struct cluster_summary *f, const char *name, const char
         return true;
     }
     if (strcmp(name, "etcd_quota") == 0)
-        f->quota = atoll(value);
+        f->quota = (long long)number_at_start(value);
     else if (strcmp(name, "compact_seconds") == 0)
-        f->compact_s = atoll(value);
+        f->compact_s = (long long)number_at_start(value);
     else if (strcmp(name, "compaction_failing") == 0)
         snprintf(f->compaction_error, sizeof(f->compaction_error), "%s", value);
     else if (strcmp(name, "relay") == 0)
@@ -119,7 +120,7 @@ char *info_item_text(const char *item, const char *key, char out[INFO_ITEM_TEXT_
 long long info_item_number(const char *item, const char *key)
 {
     char text[INFO_ITEM_TEXT_MAX];
-    return atoll(info_item_text(item, key, text));
+    return (long long)number_at_start(info_item_text(item, key, text));
 }
 
 /* ── warnings ── */
@@ -316,7 +317,7 @@ static void json_member(struct json *j, const char *item)
         info_item_text(field, key, value);
         json_name(j, key);
         if (is_number(value))
-            json_int(j, NULL, atoll(value));
+            json_int(j, NULL, (long long)number_at_start(value));
         else
             json_text(j, NULL, value);
         if (strcmp(key, LAST_KEY) == 0)

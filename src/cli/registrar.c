@@ -8,9 +8,11 @@
 #include <errno.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/buf.h"
 #include "base/duration.h"
+#include "base/io/file.h"
 #include "base/minmax.h"
 #include "cli/overrides.h"
 #include "client/own_address.h"
@@ -27,25 +29,13 @@
 /* Appends a file, or standard input for "-", to `out`. Prints any error and returns an exit status. */
 static int read_all(const char *path, struct buf *out)
 {
-    bool is_stdin = strcmp(path, "-") == 0;
-    FILE *file = is_stdin ? stdin : fopen(path, "re");
-    char chunk[65536];
-    size_t n = 1;
-    if (file == NULL)
+    int rc = strcmp(path, "-") == 0 ? file_read_fd(STDIN_FILENO, out) : file_read(path, out);
+    if (rc == ERR_LIMIT)
+        return cli_fail(CLI_REFUSED, "cannot read %s: the file is larger than %llu MiB", path,
+                        (unsigned long long)(FILE_MAX >> 20));
+    if (rc != 0)
         return cli_fail(CLI_REFUSED, "cannot read %s: %s", path, strerror(errno));
-    while (n > 0 && !out->failed) {
-        n = fread(chunk, 1, sizeof(chunk), file);
-        buf_append(out, chunk, n);
-    }
-    int status = CLI_OK;
-    if (ferror(file))
-        status = cli_fail(CLI_REFUSED, "cannot read %s: %s", path, strerror(errno));
-    else if (out->failed)
-        status = cli_fail(CLI_REFUSED, "cannot read %s: the file is larger than %llu MiB", path,
-                          (unsigned long long)(FILE_MAX >> 20));
-    if (!is_stdin)
-        fclose(file);
-    return status;
+    return CLI_OK;
 }
 
 /* Prints each newline-terminated line to stderr as a message of the client. */

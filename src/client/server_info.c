@@ -2,8 +2,9 @@
 #include "client/server_info.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
+
+#include "base/text/number.h"
 
 void server_info_field(const char *info, const char *name, char *out, size_t cap)
 {
@@ -32,7 +33,7 @@ int server_info_read(struct client *c, struct server_info *out, struct err *e)
     if (r.type == REPLY_TEXT) {
         server_info_field(r.text, "registry_id", out->registry_id, sizeof(out->registry_id));
         server_info_field(r.text, "instances", number, sizeof(number));
-        out->instances = strtoull(number, NULL, 10);
+        out->instances = number_at_start(number);
     } else if (r.type == REPLY_ERROR) {
         rc = err_set(e, reply_is_error(&r, "NOAUTH") ? ERR_NOAUTH : ERR_UNAVAILABLE, "%s", r.text);
     } else {

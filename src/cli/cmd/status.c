@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/text/number.h"
 #include "cli/cluster_status.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
@@ -51,7 +52,7 @@ static void write_line(struct status_printer *p, char *line)
     }
     json_name(&p->json, line);
     if (is_integer(value))
-        json_int(&p->json, NULL, atoll(value));
+        json_int(&p->json, NULL, (long long)number_at_start(value));
     else
         json_text(&p->json, NULL, value);
 }

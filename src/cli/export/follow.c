@@ -10,7 +10,6 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -18,6 +17,7 @@
 #include "base/io/backoff.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
+#include "base/text/number.h"
 #include "cli/export/catalog.h"
 #include "cli/export/export.h"
 #include "cli/signals.h"
@@ -62,10 +62,10 @@ static const char *info_digits(const char *text, const char *line)
 static bool update_counters(struct export_watcher *watcher, const char *text)
 {
     const struct info_counters previous = watcher->counters;
-    watcher->counters.services = strtoull(info_digits(text, "\nservices:"), NULL, 10);
-    watcher->counters.n_protected = strtoull(info_digits(text, "\nservices_protected:"), NULL, 10);
-    watcher->counters.protected_total = strtoull(info_digits(text, "\nprotections_total:"), NULL, 10);
-    watcher->counters.quiet_changes = strtoull(info_digits(text, "\nquiet_changes_total:"), NULL, 10);
+    watcher->counters.services = number_at_start(info_digits(text, "\nservices:"));
+    watcher->counters.n_protected = number_at_start(info_digits(text, "\nservices_protected:"));
+    watcher->counters.protected_total = number_at_start(info_digits(text, "\nprotections_total:"));
+    watcher->counters.quiet_changes = number_at_start(info_digits(text, "\nquiet_changes_total:"));
     return memcmp(&previous, &watcher->counters, sizeof(previous)) != 0;
 }
 

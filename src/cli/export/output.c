@@ -18,6 +18,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/text/number.h"
 #include "base/xalloc.h"
 
 #define CHUNK_SIZE  65536
@@ -141,7 +142,7 @@ static uint32_t old_serial(FILE *old, const struct output_serial *serial)
         return 0;
     if (fread(text, 1, (size_t)serial->width, old) != (size_t)serial->width)
         return 0;
-    return (uint32_t)strtoul(text, NULL, 10);
+    return (uint32_t)number_at_start(text + strspn(text, " ")); /* It is padded to its width. */
 }
 
 /* Fills in a serial number that is higher than the old file's. Returns false, with errno set, if the write fails. */

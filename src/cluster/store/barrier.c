@@ -2,10 +2,10 @@
 #include "cluster/store/barrier.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/text/number.h"
 
 uint16_t barrier_of(const char *path)
 {
@@ -20,7 +20,7 @@ size_t barrier_key(const struct cluster_context *ctx, uint16_t barrier, char out
 void barriers_event(struct barriers *b, const char *name, const struct etcd_kv *kv, bool is_delete)
 {
     char canonical[8];
-    unsigned barrier = (unsigned)(strtoul(name, NULL, 10) % BARRIERS);
+    unsigned barrier = (unsigned)(number_at_start(name) % BARRIERS);
     (void)snprintf(canonical, sizeof(canonical), "%u", barrier);
     if (strcmp(name, canonical) != 0)
         return;

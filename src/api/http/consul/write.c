@@ -4,9 +4,9 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 
 #include "base/hash.h"
+#include "base/text/number.h"
 #include "api/http/cache.h"
 
 /* ── response headers and indexes ── */
@@ -323,7 +323,7 @@ void consul_write_tagged_addresses(struct json *j, const char *key, const struct
             continue;
         const char *space = strchr(m->value, ' '); /* The value is "PORT ADDRESS". */
         if (space != NULL)
-            tagged_address(j, m->key, space + 1, (uint16_t)strtoul(m->value, NULL, 10));
+            tagged_address(j, m->key, space + 1, (uint16_t)number_at_start(m->value));
     }
     json_close(j, '}');
 }
