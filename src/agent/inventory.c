@@ -115,7 +115,7 @@ bool inventory_due(struct inventory *v, uint64_t now_ms, struct inventory_probe 
         return false;
     const struct local_instance *i = instance_of_probe(v, out->job.id);
     if (i == NULL || checks_of(v, i) == NULL) { /* The registry has rejected the current checks. */
-        inventory_done(v, out->job.probe, CHECK_NONE, "", now_ms);
+        inventory_done(v, out->job.probe, &(struct probe_result){.status = CHECK_NONE, .summary = ""}, now_ms);
         return false;
     }
     out->job.is_local = true;
@@ -134,11 +134,11 @@ static enum check_status reported_status(const struct check_state *c)
     return has_result ? c->status : CHECK_NONE;
 }
 
-void inventory_done(struct inventory *v, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms)
+void inventory_done(struct inventory *v, uint64_t probe, const struct probe_result *result, uint64_t now_ms)
 {
     struct event ev;
     v->now_ms = now_ms;
-    if (!health_done(v->health, probe, status, output, now_ms, &ev))
+    if (!health_done(v->health, probe, result, now_ms, &ev))
         return;
     const struct local_instance *i = instance_of_probe(v, ev.id);
     if (i == NULL || checks_of(v, i) == NULL)
@@ -152,8 +152,7 @@ void inventory_done(struct inventory *v, uint64_t probe, enum check_status statu
     if (has_new_status || service->check_changes != old_changes)
         v->has_changed = true;
     if (has_new_status)
-        v->options.on_status(i->stated.service, i->registered, local_stated_index(i, ev.u.probe.check), state->status,
-                             state->output);
+        v->options.on_status(i->stated.service, i->registered, local_stated_index(i, ev.u.probe.check), state);
 }
 
 uint64_t inventory_next_ms(const struct inventory *v)
@@ -364,9 +363,13 @@ static void fill_reports(const struct inventory *v, const struct local_instance 
     const struct instance_checks *checks = checks_of(v, i);
     item->awaits_result = i->stated.has_health && i->stated.health == CHECK_NONE;
     for (size_t k = 0; checks != NULL && k < checks->n; k++) {
-        enum check_status status = reported_status(&checks->states[k]);
-        item->awaits_result |= status == CHECK_NONE;
-        set_report(&item->reports[local_stated_index(i, k)], status, checks->states[k].output);
+        const struct check_state *state = &checks->states[k];
+        struct manifest_report *report = &item->reports[local_stated_index(i, k)];
+        set_report(report, reported_status(state), state->output.text);
+        report->public_len = state->output.public_len;
+        if (report->status == CHECK_CRITICAL)
+            report->failure = state->kind;
+        item->awaits_result |= report->status == CHECK_NONE;
     }
     if (i->stated.has_health)
         set_report(&item->reports[i->stated.spec->n_checks], i->stated.health, i->stated.output);

@@ -17,9 +17,9 @@ struct inventory_options {
     const char *host_name;
     uint64_t identity; /* With the host's address, it determines the suffix of the IDs. */
     uint64_t seed;
-    /* Called when the status of a check changes. `output` may be NULL. */
+    /* Called when the status of a check changes. */
     void (*on_status)(const char *service, const struct instance_spec *registered, size_t check,
-                      enum check_status status, const char *output);
+                      const struct check_state *state);
     /* Called if an instance that source_put has accepted is invalid with a new address of the host. */
     void (*on_rejected)(const struct source_instance *instance, const char *reason);
 };
@@ -42,7 +42,7 @@ struct inventory_probe {
 };
 /* Returns false if no probe is due. Otherwise fills in one, which the caller must end with inventory_done. */
 bool inventory_due(struct inventory *v, uint64_t now_ms, struct inventory_probe *out);
-void inventory_done(struct inventory *v, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms);
+void inventory_done(struct inventory *v, uint64_t probe, const struct probe_result *result, uint64_t now_ms);
 /* Returns when to call inventory_due next, or UINT64_MAX. */
 uint64_t inventory_next_ms(const struct inventory *v);
 struct health *inventory_scheduler(const struct inventory *v); /* for what else the prober reports */

@@ -7,6 +7,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "model/registry/check.h"
 #include "model/spec/attribute.h"
 #include "model/spec/spec.h"
 
@@ -14,8 +15,10 @@
 #define SOURCE_CONTAINER "container " /* starts the origin of a container */
 
 struct manifest_report {
-    enum check_status status; /* CHECK_NONE if there is nothing to report */
-    char *output;             /* owned; may be NULL */
+    enum check_status status;  /* CHECK_NONE if there is nothing to report */
+    enum failure_kind failure; /* see struct check_report */
+    uint16_t public_len;
+    char *output; /* owned; may be NULL */
 };
 
 struct manifest_item {

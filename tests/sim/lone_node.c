@@ -11,6 +11,7 @@
 #include "base/must.h"
 #include "tests/lib/c/heap.h"
 #include "tests/sim/lone_module.h"
+#include "tests/lib/c/sample_result.h"
 
 #define POSITIONS      128   /* Public revisions per etcd revision. */
 #define ITERATIONS_MAX 20000 /* More at one time are a busy loop. */
@@ -73,7 +74,8 @@ static void trace_request(struct lone_node *n, const struct peer_address *to, co
     switch (q->kind) {
     case PEER_LEASE:
         trace(&n->trace, TOPIC_PROXY, "%s at %s with %s: %s/%s %s, note %s, check %s, actor %s", to->node, to->address,
-              to->token, q->service, q->id, status, or_dash(q->note), or_dash(q->check), or_dash(q->actor));
+              to->token, q->service, q->id, check_status_name(q->report.status), or_dash(q->report.note),
+              or_dash(q->report.check), or_dash(q->actor));
         break;
     case PEER_PROBE:
     case PEER_TAKEOVER:
@@ -148,13 +150,14 @@ static void on_probe(void *arg, const struct probe_job *job)
 
 size_t lone_node_end_probes(struct lone_node *n, const char *pattern, enum check_status status, const char *output)
 {
+    const struct probe_result result = sample_result(status, output);
     size_t n_running = n->n_probes;
     n->n_probes = 0;
     heap_resume();
     for (size_t i = 0; i < n_running; i++) {
         const struct running_probe p = n->probes[i];
         if (fnmatch(pattern, p.id, 0) == 0)
-            core_probe_done(n->core, p.probe, status, output, &n->time);
+            core_probe_done(n->core, p.probe, &result, &n->time);
         else
             n->probes[n->n_probes++] = p;
     }

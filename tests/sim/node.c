@@ -8,6 +8,7 @@
 
 #include "nameserver/answer/db/db.h"
 #include "base/must.h"
+#include "tests/lib/c/sample_result.h"
 
 #define BOOT_MS          UINT64_C(5000000)
 #define WALL_US          UINT64_C(1700000000000000)
@@ -50,7 +51,8 @@ static void on_probe_done(struct vtimer *t)
 {
     struct simulated_probe *p = CONTAINER_OF(t, struct simulated_probe, timer);
     struct node *n = CONTAINER_OF(t->host, struct node, host);
-    core_probe_done(n->core, p->id, p->failure != NULL ? CHECK_CRITICAL : CHECK_PASSING, p->failure, &n->time);
+    const struct probe_result result = sample_result(p->failure != NULL ? CHECK_CRITICAL : CHECK_PASSING, p->failure);
+    core_probe_done(n->core, p->id, &result, &n->time);
     free_probe(p);
 }
 
@@ -58,7 +60,7 @@ static void on_probe(void *arg, const struct probe_job *job)
 {
     struct node *n = arg;
     if (n->all->callbacks.probe == NULL) {
-        core_probe_done(n->core, job->probe, CHECK_NONE, "", &n->time);
+        core_probe_done(n->core, job->probe, &(struct probe_result){.summary = ""}, &n->time);
         return;
     }
     struct simulated_probe *p = calloc(1, sizeof(*p));

@@ -168,10 +168,10 @@ static void node_peers_send(struct peers *p, const struct peer_address *to, cons
     call->to_process_id = call->to != NULL ? call->to->process_id : 0;
     snprintf(call->service, sizeof(call->service), "%s", request->service);
     strcpy(call->id, request->id);
-    snprintf(call->note, sizeof(call->note), "%s", request->note != NULL ? request->note : "");
+    snprintf(call->note, sizeof(call->note), "%s", request->report.note != NULL ? request->report.note : "");
     snprintf(call->token, sizeof(call->token), "%s", to->token);
-    call->has_note = request->note != NULL;
-    call->status = request->status;
+    call->has_note = request->report.note != NULL;
+    call->status = request->report.status;
     call->health = *request;
     call->health.service = call->service;
     call->health.id = call->id;

@@ -262,13 +262,13 @@ static void run_proxy(struct pending *p)
     if (p->is_sent || m->n_requests >= REQUESTS_MAX - 1)
         return;
     p->is_sent = true;
-    enum event_type type = p->op.status == CHECK_NONE ? EVENT_RENEW : EVENT_REPORT;
+    enum event_type type = p->op.report.status == CHECK_NONE ? EVENT_RENEW : EVENT_REPORT;
     struct tracked_request *a = track_request(owner, type, p->id);
     a->proxied = p;
     a->ticket = p->op.ticket;
     struct event ev = {.type = type, .request = m->n_requests, .service = "web", .id = ids[p->id], .is_proxied = true};
     if (type == EVENT_REPORT)
-        ev.u.report.status = (enum check_status)p->op.status;
+        ev.u.report.status = p->op.report.status;
     step(owner, &ev);
 }
 

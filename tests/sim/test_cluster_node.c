@@ -599,9 +599,9 @@ static void submit_one(enum store_op_kind kind, const char *path)
                           .state = parse_state(option("state", "passing")),
                           .hold_ms = parse_ms(option("hold", "0")),
                           .actor = option("actor", NULL),
-                          .note = option("note", NULL),
-                          .check = option("check", NULL),
-                          .status = (uint8_t)check_status_parse(option("status", NULL)),
+                          .report.note = option("note", NULL),
+                          .report.check = option("check", NULL),
+                          .report.status = check_status_parse(option("status", NULL)),
                           .is_deregistration = is_word(2, "deregisters"),
                           .prefers_takeover = is_word(2, "takeover")};
     if (option("base", NULL) != NULL)
@@ -790,7 +790,8 @@ static void run_from(void)
     } else {
         q.status = (uint8_t)check_status_parse(words[4]);
         q.value = lone_node_parse_revision(&node, words[5]);
-        if (!failure_kind_parse(words[6], &q.failure))
+        q.failure = failure_kind_parse(words[6]);
+        if (q.failure == FAILURE_NONE)
             q.failure = FAILURE_TIMEOUT;
         q.serial = is_word(7, "fast");
     }

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "control/health/scheduler.h"
+#include "tests/lib/c/sample_result.h"
 
 #define BACKENDS_MAX 200
 #define TICK_MS      5   /* Also the time that the store takes to commit a write. */
@@ -127,7 +128,7 @@ static void start_probe(const struct probe_job *job)
         at_ms = transmit(b, at_ms, SECOND);
     if (at_ms >= connect_deadline_ms) {
         end_probe(b, connect_deadline_ms,
-                  job->check_spec->type == CHECK_TCP ? "timeout after 2s" : CHECK_OUTPUT_NO_CONNECTION);
+                  job->check_spec->type == CHECK_TCP ? "timeout after 2s" : "timeout while connecting");
     } else if (has_fault(b, CRASH, at_ms)) {
         end_probe(b, at_ms, "connection refused");
     } else if (job->check_spec->type == CHECK_TCP) {
@@ -157,7 +158,8 @@ static void step_backend(struct backend *b)
     struct event ev;
     if (b->probe != 0 && b->result_ms <= f.now_ms) {
         enum check_status status = b->failure != NULL ? CHECK_CRITICAL : CHECK_PASSING;
-        assert_true(health_done(f.health, b->probe, status, b->failure, f.now_ms, &ev));
+        const struct probe_result result = sample_result(status, b->failure);
+        assert_true(health_done(f.health, b->probe, &result, f.now_ms, &ev));
         b->probe = 0;
         feed(&ev);
     }

@@ -26,6 +26,7 @@
 #include "base/must.h"
 #include "base/rng.h"
 #include "model/registry/registry.h"
+#include "tests/lib/c/sample_result.h"
 
 #define SERVICES     2
 #define IDS          4
@@ -354,8 +355,7 @@ static void probe(void)
     const struct instance *i = s != NULL ? registry_instance(s, ev.id) : NULL;
     ev.u.probe.check = (uint16_t)rng_below(&m->rng, 3);
     ev.u.probe.epoch = i != NULL && i->checks != NULL ? i->checks->epoch - rng_below(&m->rng, 2) : 0;
-    ev.u.probe.status = (enum check_status)(1 + rng_below(&m->rng, 3));
-    ev.u.probe.output = "out";
+    ev.u.probe.result = sample_result((enum check_status)(1 + rng_below(&m->rng, 3)), "out");
     step(&ev);
 }
 
@@ -371,7 +371,7 @@ static void flap_instance(void)
     const struct instance *i = s != NULL ? registry_instance(s, ev.id) : NULL;
     ev.u.probe.check = 1;
     ev.u.probe.epoch = i != NULL && i->checks != NULL ? i->checks->epoch : 0;
-    ev.u.probe.status = status;
+    ev.u.probe.result = sample_result(status, NULL);
     step(&report);
     step(&ev);
 }

@@ -18,16 +18,16 @@
 #define IDLE_CONNECTIONS_MAX 400
 #define WARNING_INTERVAL_MS  10000
 
-static void on_done(void *arg, uint64_t probe, enum check_status status, const char *output)
+static void on_done(void *arg, uint64_t probe, const struct probe_result *result)
 {
     struct checker *c = arg;
     uint64_t now_ms = clock_mono_ms();
     bool may_warn = c->warned_ms == 0 || now_ms - c->warned_ms >= WARNING_INTERVAL_MS;
-    if (status == CHECK_NONE && may_warn) {
+    if (result->status == CHECK_NONE && may_warn) {
         c->warned_ms = now_ms;
-        log_event(LOG_LEVEL_WARN, "probe_not_started", "reason", output, NULL);
+        log_event(LOG_LEVEL_WARN, "probe_not_started", "reason", result->summary, NULL);
     }
-    inventory_done(c->inventory, probe, status, output, now_ms);
+    inventory_done(c->inventory, probe, result, now_ms);
 }
 
 static void on_closed(void *arg, uint64_t endpoint)
@@ -71,7 +71,7 @@ void checker_run(struct checker *c)
     for (size_t n = 0; n < PROBE_BATCH && inventory_due(c->inventory, clock_mono_ms(), &p); n++) {
         int rc = p.argv != NULL ? start_script(c, &p, &e) : prober_start(c->prober, &p.job, &e);
         if (rc != 0)
-            on_done(c, p.job.probe, CHECK_NONE, e.text);
+            on_done(c, p.job.probe, &(struct probe_result){.status = CHECK_NONE, .summary = e.text});
     }
     ev_timer_stop(c->loop, &c->timer);
     uint64_t next_ms = inventory_next_ms(c->inventory);

@@ -190,10 +190,16 @@ static size_t encode_reports(struct lease_client *c, struct lease *lease, bool o
             continue;
         char position[sizeof("65535")];
         *decimal_put(position, (uint16_t)(k + 1)) = '\0';
-        const char *note = report->output != NULL ? report->output : "";
-        const char *const argv[] = {"REPORT", a->service, a->lease.id, check_status_name(report->status),
-                                    note,     "CHECK",    position};
-        client_encode(requests, argv, sizeof(argv) / sizeof(argv[0]));
+        struct check_report stated = {.status = report->status,
+                                      .note = report->output,
+                                      .check = position,
+                                      .failure = report->failure,
+                                      .public_len = report->public_len};
+        if (!client_may_use(&c->client, FEATURE_REPORT_FAILURE))
+            check_report_downgrade(&stated);
+        struct report_command command;
+        size_t argc = report_command_init(&command, a->service, a->lease.id, &stated);
+        client_encode(requests, command.argv, argc);
         n++;
     }
     return n;

@@ -48,7 +48,7 @@ static bool is_kept_despite_failures(const struct instance *i)
         const struct check_spec *spec = &i->checks->specs[k];
         const struct check_state *c = &i->checks->states[k];
         bool is_failing = spec->is_adaptive && !spec->has_tag && c->fall > 0;
-        if (is_failing && !instance_may_fail_fast(i, check_failure_kind(c->output)))
+        if (is_failing && !instance_may_fail_fast(i, c->kind))
             return true;
     }
     return false;

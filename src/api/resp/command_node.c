@@ -86,7 +86,8 @@ static enum command_outcome receive_health(struct command_call *call, enum peer_
     if (!has_serial || !has_value)
         return command_fail(call, ERR_BADARG, "the serial and the value of a health message must be numbers");
     message.status = (uint8_t)check_status_parse(argv[8].text);
-    if (!failure_kind_parse(argv[9].text, &message.failure))
+    message.failure = failure_kind_parse(argv[9].text);
+    if (message.failure == FAILURE_NONE)
         message.failure = FAILURE_TIMEOUT; /* The kind with the least effect. */
     if (!call->server->cluster->receive(call->server->cluster->arg, &message))
         return command_fail(call, ERR_UNAVAILABLE, "this node has restarted and has not joined the cluster yet");

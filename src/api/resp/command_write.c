@@ -349,23 +349,46 @@ static enum check_status reported_status(const struct resp_arg *a)
     return CHECK_NONE;
 }
 
-/* REPORT <service> <id> <status> [note] [CHECK check]: prepares the event that sets the status of a TTL check. */
+/* Reads the option of REPORT whose keyword is argument `k`. Returns COMMAND_EVENT, or writes an error reply. */
+static enum command_outcome read_report_option(struct command_call *call, size_t k, struct check_report *report)
+{
+    const struct resp_arg *keyword = &call->argv[k], *value = &call->argv[k + 1];
+
+    if (command_is(keyword, "CHECK") && report->check == NULL) {
+        report->check = value->text;
+    } else if (command_is(keyword, "FAILURE") && report->failure == FAILURE_NONE) {
+        report->failure = failure_kind_parse(value->text);
+        if (report->failure == FAILURE_NONE)
+            return command_bad_arg(call, k + 1, "ERROR, REFUSED or TIMEOUT");
+        if (report->status != CHECK_CRITICAL)
+            return command_fail(call, ERR_BADARG, "FAILURE needs the status CRITICAL");
+    } else if (command_is(keyword, "PUBLIC") && report->public_len == 0) {
+        uint64_t len;
+        if (!command_parse_number(value, &len) || len == 0 || len >= CHECK_OUTPUT_MAX)
+            return command_bad_arg(call, k + 1, "a number from 1 to 511");
+        report->public_len = (uint16_t)len;
+    } else {
+        return command_bad_arg(call, k, "CHECK, FAILURE or PUBLIC, each at most once");
+    }
+    return COMMAND_EVENT;
+}
+
+/* REPORT <service> <id> <status> [note] [OPTION value]...: prepares the event that sets the status of a TTL check. */
 enum command_outcome command_report(struct command_call *call)
 {
-    enum check_status status = reported_status(&call->argv[3]);
-    bool has_note = call->argc == 5 || call->argc == 7;
-    bool has_check = call->argc > 5;
+    struct check_report report = {.status = reported_status(&call->argv[3])};
+    size_t k = 4;
 
-    if (has_check && !command_is(&call->argv[call->argc - 2], "CHECK"))
-        return command_bad_arg(call, call->argc - 2, "CHECK");
-    if (status == CHECK_NONE)
+    if (report.status == CHECK_NONE)
         return command_bad_arg(call, 3, "PASSING, WARNING or CRITICAL");
-    init_event(call, EVENT_REPORT);
-    call->event.u.report.status = status;
+    bool has_note = call->argc % 2 == 1; /* The options come in pairs. */
     if (has_note)
-        call->event.u.report.note = call->argv[4].text;
-    if (has_check)
-        call->event.u.report.check = call->argv[call->argc - 1].text;
+        report.note = call->argv[k++].text;
+    for (; k < call->argc; k += 2)
+        if (read_report_option(call, k, &report) != COMMAND_EVENT)
+            return COMMAND_REPLIED;
+    init_event(call, EVENT_REPORT);
+    call->event.u.report = report;
     return COMMAND_EVENT;
 }
 

@@ -39,11 +39,10 @@ enum peer_kind {
 
 struct proxy_request {
     const char *service, *id;
-    uint8_t status;    /* enum check_status for a REPORT, or CHECK_NONE for a RENEW */
-    const char *note;  /* the REPORT's note, or NULL */
-    const char *check; /* the check that the REPORT selects, or NULL */
     enum peer_kind kind;
-    const char *from; /* the node that sends a health message */
+    struct check_report report; /* PEER_LEASE: a REPORT, or a RENEW if the status is CHECK_NONE */
+    uint8_t status;             /* the enum check_status of a health message */
+    const char *from;           /* the node that sends a health message */
     union {
         uint64_t serial;  /* identifies the confirmation that a probe or a verdict belongs to */
         uint64_t is_fast; /* PEER_STATE: 1 for a fast failure */

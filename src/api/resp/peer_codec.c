@@ -64,18 +64,12 @@ static void write_health(struct resp_writer *w, uint32_t number, const struct pr
 
 static void write_report(struct resp_writer *w, uint32_t number, const struct proxy_request *q)
 {
-    const char *args[7] = {"REPORT", q->service, q->id, check_status_name(q->status)};
-    size_t n = 4;
+    struct report_command command;
+    size_t n = report_command_init(&command, q->service, q->id, &q->report);
 
-    if (q->note != NULL)
-        args[n++] = q->note;
-    if (q->check != NULL) {
-        args[n++] = "CHECK";
-        args[n++] = q->check;
-    }
     write_prefix(w, number, q->actor, n);
     for (size_t i = 0; i < n; i++)
-        resp_text(w, args[i]);
+        resp_text(w, command.argv[i]);
 }
 
 static void write_renewal(struct resp_writer *w, uint32_t number, const struct proxy_request *q)
@@ -92,7 +86,7 @@ void proxy_write_request(struct buf *out, uint32_t number, const struct proxy_re
 
     if (q->kind != PEER_LEASE)
         write_health(&w, number, q);
-    else if (q->status != CHECK_NONE)
+    else if (q->report.status != CHECK_NONE)
         write_report(&w, number, q);
     else
         write_renewal(&w, number, q);

@@ -51,7 +51,8 @@ struct confirmation {
     bool may_move;       /* A peer that reaches the instance may take it over. */
     bool is_suspect;     /* A peer's success would show a fault of this node, rather than a recovery. */
     bool is_early;       /* No result is withheld yet. */
-    char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1], output[];
+    char service[SERVICE_NAME_MAX + 1], id[INSTANCE_ID_MAX + 1];
+    char texts[]; /* The summary and the detail. */
 };
 
 /* A probe on behalf of another node. */
@@ -158,7 +159,10 @@ static bool may_move(const struct confirmer *c, struct instance *i)
 static void queue_confirmation(struct confirmer *c, struct instance *i, const struct event *ev,
                                uint64_t check_fingerprint, bool is_early)
 {
-    struct confirmation *x = calloc(1, sizeof(*x) + strlen(ev->u.probe.output) + 1);
+    const struct probe_result *failure = &ev->u.probe.result;
+    const char *detail = failure->detail != NULL ? failure->detail : "";
+    size_t summary_size = strlen(failure->summary) + 1;
+    struct confirmation *x = calloc(1, sizeof(*x) + summary_size + strlen(detail) + 1);
     if (x == NULL)
         return;
     /* Repeated confirmations have a share of their own, so that new failures do not queue behind them. */
@@ -172,13 +176,14 @@ static void queue_confirmation(struct confirmer *c, struct instance *i, const st
     x->result = *ev;
     x->result.service = strcpy(x->service, ev->service);
     x->result.id = strcpy(x->id, ev->id);
-    x->result.u.probe.output = strcpy(x->output, ev->u.probe.output);
+    x->result.u.probe.result.summary = strcpy(x->texts, failure->summary);
+    x->result.u.probe.result.detail = strcpy(x->texts + summary_size, detail);
     c->serial++;
     x->serial = c->serial;
     x->is_early = is_early;
     x->timeout_ms = i->checks->specs[ev->u.probe.check].timeout_ms;
     /* A target that responds with a failure often recovers before the peers probe it, for example while it starts. */
-    x->is_suspect = state->is_refuted || check_failure_kind(ev->u.probe.output) == FAILURE_TIMEOUT;
+    x->is_suspect = state->is_refuted || failure->kind == FAILURE_TIMEOUT;
     x->may_move = x->is_suspect && may_move(c, i);
     if (context_due_or_schedule(c->ctx, c->batch_ms))
         c->batch_ms = context_schedule_in(c->ctx, BATCH_MS);
@@ -252,7 +257,7 @@ static bool withhold(struct confirmer *c, struct instance *i, const struct event
 static bool intercept(void *arg, const struct event *ev)
 {
     struct confirmer *c = arg;
-    bool has_failed = ev->u.probe.status == CHECK_CRITICAL;
+    bool has_failed = ev->u.probe.result.status == CHECK_CRITICAL;
     if (!has_failed && c->confirmations.len == 0)
         return false;
     struct instance *i = registry_find(c->registry, ev->service, ev->id);
@@ -326,8 +331,7 @@ static void refute(struct confirmer *c, struct confirmation *x, const struct pro
         (void)snprintf(output, sizeof(output), "reported by node %.64s", verdict->from);
     }
     c->n_refuted++;
-    x->result.u.probe.status = verdict->status;
-    x->result.u.probe.output = output;
+    x->result.u.probe.result = (struct probe_result){.status = verdict->status, .summary = output};
     x->result.u.probe.is_unconfirmed = true;
     core_event(c->deps.core, &x->result, c->deps.time);
 }

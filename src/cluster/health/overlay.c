@@ -140,11 +140,10 @@ static struct finding local_finding(const struct overlay *o, struct instance *i)
     f.is_fast = instance_has_failed_fast(i, now_ms, &fast_kind);
     for (uint16_t k = 0; k < instance_n_checks(i); k++) {
         const struct check_state *c = &i->checks->states[k];
-        const struct check_spec *spec = &i->checks->specs[k];
-        bool has_failed_probe = c->status == CHECK_CRITICAL && c->fall > 0 && spec->type != CHECK_TTL;
-        if (!has_failed_probe || spec->has_tag || check_failure_kind(c->output) == FAILURE_TIMEOUT)
+        bool has_reached_target = c->kind == FAILURE_ERROR || c->kind == FAILURE_REFUSED;
+        if (c->status != CHECK_CRITICAL || !has_reached_target || i->checks->specs[k].has_tag)
             continue;
-        f.kind = check_failure_kind(c->output);
+        f.kind = c->kind;
         f.is_doubtful = i->owner != NULL && !c->has_succeeded;
     }
     return f;

@@ -462,11 +462,10 @@ void core_start_probe(struct core *c, struct probe_job *job)
 }
 
 /* Submits the result of one of this server's own probes, unless it is obsolete or the confirmer withholds it. */
-static void submit_result(struct core *c, uint64_t probe, enum check_status status, const char *output,
-                          const struct loop_time *t)
+static void submit_result(struct core *c, uint64_t probe, const struct probe_result *result, const struct loop_time *t)
 {
     struct event ev;
-    bool has_event = health_done(c->deps.health, probe, status, output, t->now_ms, &ev);
+    bool has_event = health_done(c->deps.health, probe, result, t->now_ms, &ev);
     if (!has_event)
         return;
     if (c->confirmer.intercept != NULL) {
@@ -477,13 +476,12 @@ static void submit_result(struct core *c, uint64_t probe, enum check_status stat
     core_event(c, &ev, t); /* If memory runs out, this result is lost until the next probe. */
 }
 
-void core_probe_done(struct core *c, uint64_t probe, enum check_status status, const char *output,
-                     const struct loop_time *t)
+void core_probe_done(struct core *c, uint64_t probe, const struct probe_result *result, const struct loop_time *t)
 {
     if ((probe & CORE_PEER_PROBE) != 0)
-        c->confirmer.peer_probe_done(c->confirmer.arg, probe, status);
+        c->confirmer.peer_probe_done(c->confirmer.arg, probe, result->status);
     else
-        submit_result(c, probe, status, output, t);
+        submit_result(c, probe, result, t);
     c->has_work = true;
 }
 

@@ -82,8 +82,7 @@ void core_delete_saved_health(struct core *c, const char *service, const char *i
 void core_effects(struct core *c, struct effects *x, const struct loop_time *t);
 /* Submits the result of a probe. CHECK_NONE means that the probe could not start. The result of a probe for another
  * node (CORE_PEER_PROBE) goes to the confirmer instead of the registry. */
-void core_probe_done(struct core *c, uint64_t probe, enum check_status status, const char *output,
-                     const struct loop_time *t);
+void core_probe_done(struct core *c, uint64_t probe, const struct probe_result *result, const struct loop_time *t);
 
 #define CORE_PEER_PROBE (UINT64_C(1) << 63) /* Set in the ID of a probe that another cluster node requested. */
 struct core_confirmer {

@@ -33,6 +33,8 @@ libhealth_io_a_SOURCES = \
 	src/control/health/io/prober.h \
 	src/control/health/io/request.c \
 	src/control/health/io/request.h \
+	src/control/health/io/result.c \
+	src/control/health/io/result.h \
 	src/control/health/io/target.c \
 	src/control/health/io/target.h
 

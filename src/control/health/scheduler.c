@@ -659,22 +659,20 @@ static uint64_t next_due_ms(struct health *h, const struct active_probe *run, co
     if (run->start_ms < s->contested_ms) /* The result may predate the other instance's claim. */
         return now_ms;
     bool confirms_at_once = run->check_spec->is_adaptive || s->contested_ms != 0;
-    if (!confirms_at_once || ev->u.probe.status == CHECK_NONE)
+    if (!confirms_at_once || ev->u.probe.result.status == CHECK_NONE)
         return regular_due_ms(h, run);
     struct check_result result = instance_probe_result(s->plan->instance, ev);
     if (!needs_confirmation(run, result, now_ms)) {
         s->contested_ms = 0;
         return regular_due_ms(h, run);
     }
-    bool is_timeout = result.status == CHECK_CRITICAL && result.kind == FAILURE_TIMEOUT;
-    s->has_timed_out = run->check_spec->is_adaptive && is_timeout;
+    s->has_timed_out = run->check_spec->is_adaptive && result.kind == FAILURE_TIMEOUT;
     if (s->has_timed_out)
         return run->start_ms + CONNECT_MS;
     return now_ms + REPEAT_MS;
 }
 
-bool health_done(struct health *h, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms,
-                 struct event *ev)
+bool health_done(struct health *h, uint64_t probe, const struct probe_result *result, uint64_t now_ms, struct event *ev)
 {
     struct active_probe *run = run_find(h, probe);
     must(run != NULL);
@@ -683,8 +681,8 @@ bool health_done(struct health *h, uint64_t probe, enum check_status status, con
     h->last = run;
     fair_finish(&h->queue, run->share);
     h->counts.running--;
-    h->counts.results[status]++;
-    if (status == CHECK_NONE)
+    h->counts.results[result->status]++;
+    if (result->status == CHECK_NONE)
         h->counts.failed++;
     struct slot *s = run->slot;
     if (s == NULL)
@@ -696,14 +694,13 @@ bool health_done(struct health *h, uint64_t probe, enum check_status status, con
         .id = run->spec->id,
         .u.probe = {.check = run->check,
                     .epoch = run->epoch,
-                    .status = status,
-                    .output = output,
+                    .result = *result,
                     .duration_ms = (uint32_t)(now_ms - run->start_ms)},
     };
     update_cost(s, run->cost);
     uint64_t due_ms = next_due_ms(h, run, ev, now_ms);
     wheel_arm(&h->wheel, &s->timer, MAX(due_ms, now_ms));
-    return status != CHECK_NONE;
+    return result->status != CHECK_NONE;
 }
 
 uint64_t health_next_ms(const struct health *h)

@@ -70,9 +70,9 @@ int health_resync(struct health *h, const struct registry *r) MUST_CHECK;
  * HEALTH_BATCH due checks. If more are due, health_next_ms requests another call immediately. */
 size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size_t cap);
 /* Completes a running probe, and schedules the check's next one. Returns true and fills `ev` with an
- * EVENT_PROBE_RESULT, which borrows `output` and is valid until the next call. Returns false if the result must be
+ * EVENT_PROBE_RESULT, which borrows its texts and is valid until the next call. Returns false if the result must be
  * ignored: the status is CHECK_NONE, the instance was removed, or its checks or address changed. */
-bool health_done(struct health *h, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms,
+bool health_done(struct health *h, uint64_t probe, const struct probe_result *result, uint64_t now_ms,
                  struct event *ev);
 /* Notes that a running probe costs more than a plain one. That counts against the budget if it is true of the check's
  * next probe too. Ignores an unknown probe. */

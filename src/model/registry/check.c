@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/minmax.h"
 #include "base/must.h"
@@ -60,9 +61,12 @@ static enum check_status status_after_success(const struct check_state *c, const
     return result;
 }
 
-/* Updates the counts of consecutive successes and failures, and the time at which the failures began. */
+/* Updates the counts of consecutive successes and failures, the kind of the latest, and when the failures began. */
 static void count_result(struct check_state *c, const struct check_result *result, uint64_t now_ms)
 {
+    bool is_reachable_again = c->timeout == TIMEOUT_CONNECT && result->timeout == TIMEOUT_RESPONSE;
+    c->kind = result->kind;
+    c->timeout = result->timeout;
     if (result->status != CHECK_CRITICAL) {
         c->fall = 0;
         c->is_assumed = false;
@@ -72,7 +76,7 @@ static void count_result(struct check_state *c, const struct check_result *resul
     }
     c->rise = 0;
     /* If the target is reachable again, the earlier timeouts were lost packets and must not add to a pause. */
-    bool is_new_failure = result->is_reachable_again && c->fall <= RESTARTS_MAX;
+    bool is_new_failure = is_reachable_again && c->fall <= RESTARTS_MAX;
     if (c->fall == 0 || is_new_failure)
         c->failing_since_ms = now_ms - result->duration_ms;
     if (c->fall < UINT16_MAX)
@@ -124,7 +128,7 @@ static bool is_control_char(const uint8_t *bytes, size_t len)
 }
 
 /* Copies the characters of `text` that fit, with '?' for each control character and each byte that is not UTF-8.
- * Returns the length of the result, which has no NUL. */
+ * `out` may be `text`. Returns the length of the result, which has no NUL. */
 static size_t sanitize(const char *text, char out[CHECK_OUTPUT_MAX])
 {
     const uint8_t *at = (const uint8_t *)text;
@@ -139,7 +143,7 @@ static size_t sanitize(const char *text, char out[CHECK_OUTPUT_MAX])
         }
         if (len + char_len >= CHECK_OUTPUT_MAX)
             break;
-        memcpy(out + len, at, char_len);
+        memmove(out + len, at, char_len);
         len += char_len;
         at += char_len;
     }
@@ -165,68 +169,79 @@ int check_output_copy(const char *text, char **out)
     return 0;
 }
 
-const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX])
+int check_output_of_probe(const struct probe_result *result, struct check_output *out)
 {
-    if (output == NULL)
-        return NULL;
-    bool is_response = ascii_has_prefix(output, "HTTP ") || ascii_has_prefix(output, "gRPC status ");
-    if (!is_response)
-        return output;
-    snprintf(out, CHECK_OUTPUT_MAX, "%s", output);
-    char *body = strstr(out, ": ");
-    if (body != NULL)
-        *body = '\0';
+    char text[CHECK_OUTPUT_MAX];
+    size_t summary_len = sanitize(result->summary, text);
+    text[summary_len] = '\0';
+    if (result->detail != NULL && result->detail[0] != '\0')
+        snprintf(text + summary_len, sizeof(text) - summary_len, ": %s", result->detail);
+    out->public_len = (uint16_t)summary_len;
+    return check_output_copy(text, &out->text);
+}
+
+/* Returns the public length of a note whose reporter has not stated one. The agent of 1.0.0 and Consul's external
+ * monitors append the target's response to the note, after a colon. */
+static size_t assumed_public_len(const char *note)
+{
+    const char *colon = strstr(note, ": ");
+    bool has_response = ascii_has_prefix(note, "HTTP ") || ascii_has_prefix(note, "gRPC status ");
+    if (has_response && colon != NULL)
+        return (size_t)(colon - note);
+    return strlen(note);
+}
+
+char *check_output_public(const char *text, size_t public_len, char out[CHECK_OUTPUT_MAX])
+{
+    if (text == NULL)
+        text = "";
+    if (public_len == 0)
+        public_len = assumed_public_len(text);
+    snprintf(out, CHECK_OUTPUT_MAX, "%.*s", (int)public_len, text);
+    out[sanitize(out, out)] = '\0'; /* The length may divide a character. */
     return out;
 }
 
-/* Returns whether the output of a failed probe, which may be NULL, indicates a timeout or a routing error. The patterns
- * omit an initial whose case varies. Linux reports a blackhole route as EINVAL, a prohibit route as EACCES and a local
- * firewall rule as EPERM. */
-static bool is_unreachable(const char *output)
+void check_report_downgrade(struct check_report *report)
 {
-    static const char *const signs[] = {"timeout",          "timed out",    "no response",    "route to host",
-                                        "unreachable",      "is down",      "cannot resolve", "nvalid argument",
-                                        "ermission denied", "not permitted"};
-    char text[CHECK_OUTPUT_MAX];
-    output = check_output_public(output, text); /* The target's own words say nothing about the network. */
-    for (size_t i = 0; output != NULL && i < sizeof(signs) / sizeof(signs[0]); i++)
-        if (strstr(output, signs[i]) != NULL)
-            return true;
-    return false;
+    report->failure = FAILURE_NONE;
+    report->public_len = 0;
 }
 
-bool check_is_reachable_again(const char *previous_output, const char *output)
+size_t report_command_init(struct report_command *c, const char *service, const char *id,
+                           const struct check_report *report)
 {
-    if (previous_output == NULL || output == NULL)
-        return false;
-    bool has_connected = ascii_has_prefix(output, CHECK_OUTPUT_TIMEOUT);
-    return has_connected && strcmp(previous_output, CHECK_OUTPUT_NO_CONNECTION) == 0;
-}
-
-enum failure_kind check_failure_kind(const char *output)
-{
-    char text[CHECK_OUTPUT_MAX];
-    if (is_unreachable(output))
-        return FAILURE_TIMEOUT;
-    if (output != NULL && strstr(check_output_public(output, text), "connection refused") != NULL)
-        return FAILURE_REFUSED;
-    return FAILURE_ERROR;
+    *c = (struct report_command){.argv = {"REPORT", service, id, check_status_name(report->status)}};
+    size_t n = 4;
+    if (report->note != NULL)
+        c->argv[n++] = report->note;
+    if (report->check != NULL) {
+        c->argv[n++] = "CHECK";
+        c->argv[n++] = report->check;
+    }
+    if (report->failure != FAILURE_NONE) {
+        c->argv[n++] = "FAILURE";
+        c->argv[n++] = failure_kind_name(report->failure);
+    }
+    if (report->public_len != 0) {
+        snprintf(c->public_len, sizeof(c->public_len), "%u", report->public_len);
+        c->argv[n++] = "PUBLIC";
+        c->argv[n++] = c->public_len;
+    }
+    return n;
 }
 
 const char *failure_kind_name(enum failure_kind kind)
 {
-    static const char *const names[] = {"error", "refused", "timeout"};
+    static const char *const names[] = {"none", "error", "refused", "timeout"};
     must((size_t)kind < sizeof(names) / sizeof(names[0]));
     return names[kind];
 }
 
-bool failure_kind_parse(const char *name, enum failure_kind *out)
+enum failure_kind failure_kind_parse(const char *name)
 {
-    for (enum failure_kind kind = FAILURE_ERROR; kind <= FAILURE_TIMEOUT; kind++) {
-        if (strcmp(name, failure_kind_name(kind)) == 0) {
-            *out = kind;
-            return true;
-        }
-    }
-    return false;
+    for (enum failure_kind kind = FAILURE_ERROR; kind <= FAILURE_TIMEOUT; kind++)
+        if (strcasecmp(name, failure_kind_name(kind)) == 0)
+            return kind;
+    return FAILURE_NONE;
 }

@@ -9,40 +9,71 @@
 #include "model/spec/check_spec.h"
 
 #define CHECK_OUTPUT_MAX 512 /* Bytes of check output stored for LIST, including the NUL. */
-/* The output of a probe that is known to have timed out before its TCP connection was established. */
-#define CHECK_OUTPUT_NO_CONNECTION "timeout while connecting"
-#define CHECK_OUTPUT_TIMEOUT       "timeout after " /* Starts the output of any other probe that timed out. */
 
 /* What a failed probe says about its target. */
 enum failure_kind {
+    FAILURE_NONE,    /* Nothing has failed, or a REPORT has not said how. */
     FAILURE_ERROR,   /* The target is running, but its response is wrong, such as an HTTP error status. */
     FAILURE_REFUSED, /* Nothing listens on the port. Neither overload nor packet loss causes this. */
     FAILURE_TIMEOUT, /* The target is silent or unreachable. */
 };
 
+/* What a probe was waiting for when its time ran out. */
+enum timeout_phase {
+    TIMEOUT_NONE,     /* Its time has not run out. A routing error is a FAILURE_TIMEOUT without a phase. */
+    TIMEOUT_CONNECT,  /* The TCP handshake is known to be unfinished. */
+    TIMEOUT_RESPONSE, /* Anything else. */
+};
+
+/* What one probe has found. The texts are for people, and no decision depends on them. */
+struct probe_result {
+    enum check_status status; /* CHECK_NONE if this host lacked the resources to probe, so the health is unknown. */
+    enum failure_kind kind;   /* FAILURE_NONE unless the status is CHECK_CRITICAL. */
+    enum timeout_phase timeout;
+    const char *summary; /* Such as "HTTP 503, expected 200". Never NULL. */
+    const char *detail;  /* The HTTP body or gRPC message, which only writers of the service may see. May be NULL. */
+};
+
+/* What a client or the agent reports for a TTL check. Its holder documents who owns the strings. */
+struct check_report {
+    enum check_status status;
+    enum failure_kind failure; /* FAILURE_NONE unless the status is CHECK_CRITICAL. */
+    uint16_t public_len;       /* Of the note; see struct check_output. */
+    const char *note;          /* May be NULL. */
+    const char *check;         /* A CheckID, a tag or a position from 1, or NULL for all TTL checks. */
+};
+
+/* The text of a check's latest result, sanitized for display. */
+struct check_output {
+    char *text;          /* Owned. NULL if it is empty. */
+    uint16_t public_len; /* Bytes of `text` that every reader may see, or 0 if a reporter has not said. */
+};
+
 struct check_state {
-    enum check_status status : 8; /* CHECK_NONE until the first result */
-    bool is_external;             /* The registration states the status (META_RESULT), which never expires. */
-    bool is_unconfirmed;          /* No second node has confirmed the failure. Suspends `remove=`. */
-    bool is_refuted : 1;          /* The latest success was that of a peer, in place of a failure on this node. */
-    bool has_succeeded : 1;       /* A probe from this node has succeeded at least once. */
-    bool is_assumed : 1;          /* The check began with its `initial=` status, and has had no success since. */
-    uint16_t rise, fall;          /* Current number of consecutive successes and failures. */
-    uint64_t since_ms;            /* Time of the last status change, on the lease clock. */
+    enum check_status status : 4;   /* CHECK_NONE until the first result */
+    enum failure_kind kind : 4;     /* Of the latest result. */
+    enum timeout_phase timeout : 4; /* Of the latest result. */
+    bool is_external : 1;           /* The registration states the status (META_RESULT), which never expires. */
+    bool is_unconfirmed : 1;        /* No second node has confirmed the failure. Suspends `remove=`. */
+    bool is_refuted : 1;            /* The latest success was that of a peer, in place of a failure on this node. */
+    bool has_succeeded : 1;         /* A probe from this node has succeeded at least once. */
+    bool is_assumed : 1;            /* The check began with its `initial=` status, and has had no success since. */
+    uint16_t rise, fall;            /* Current number of consecutive successes and failures. */
+    uint64_t since_ms;              /* Time of the last status change, on the lease clock. */
     /* Lease clock time at which a TTL check expires without a report; UINT64_MAX once expired, or for other types. */
     uint64_t expiry_ms;
     uint64_t failing_since_ms; /* If `fall` is not 0, the lease clock time at which the first of those probes began. */
-    char *output;              /* Latest probe output or REPORT note, or NULL. Owned. */
+    struct check_output output;
 };
 
 struct check_result {
     enum check_status status; /* Not CHECK_NONE. */
     bool is_immediate;        /* A REPORT or an expired TTL check, to which no threshold applies. */
-    /* The remaining members matter only for a failure of an adaptive check. */
     enum failure_kind kind;
-    uint32_t duration_ms;    /* How long the probe took. */
-    bool is_reachable_again; /* See check_is_reachable_again. */
-    bool may_fail_fast;      /* See instance_may_fail_fast. */
+    /* The remaining members matter only for a failure of an adaptive check. */
+    enum timeout_phase timeout;
+    uint32_t duration_ms; /* How long the probe took. */
+    bool may_fail_fast;   /* See instance_may_fail_fast. */
 };
 
 /* Applies a result and returns whether the status changed. A check becomes critical after `fall` consecutive failures,
@@ -62,19 +93,28 @@ bool check_has_failed_fast(const struct check_state *c, const struct check_spec 
  * space, and truncates to CHECK_OUTPUT_MAX at a character boundary. The caller frees *out, which is NULL if the result
  * is empty. Returns 0 or ERR_NOMEM. */
 int check_output_copy(const char *text, char **out) MUST_CHECK;
+/* Joins the summary and the detail of a result into a sanitized output. Returns 0 or ERR_NOMEM. */
+int check_output_of_probe(const struct probe_result *result, struct check_output *out) MUST_CHECK;
+/* Returns the part of an output that clients without write access to the service may see, or "" if it is empty.
+ * `public_len` is that of struct check_output. The result is `out`. */
+char *check_output_public(const char *text, size_t public_len, char out[CHECK_OUTPUT_MAX]);
 
-/* Returns a check's output, which may be NULL, without the HTTP body or gRPC message that the target sent. Only clients
- * with write access to the service may see those. The result is `output` or `out`. */
-const char *check_output_public(const char *output, char out[CHECK_OUTPUT_MAX]);
-/* Compares the outputs of two consecutive probes, either of which may be NULL. Returns true if the previous probe timed
- * out while connecting, and the current one connected and timed out afterwards. */
-bool check_is_reachable_again(const char *previous_output, const char *output);
-/* Classifies a failed probe by its output, which may be NULL. */
-enum failure_kind check_failure_kind(const char *output);
+/* Removes what a server without FEATURE_REPORT_FAILURE would reject. */
+void check_report_downgrade(struct check_report *report);
 
-/* Returns "error", "refused" or "timeout". */
+#define REPORT_ARGC_MAX 11
+/* The arguments of a REPORT command. They point into the struct and to the strings of the report. */
+struct report_command {
+    const char *argv[REPORT_ARGC_MAX];
+    char public_len[sizeof("65535")];
+};
+/* Fills in the command that states `report`, and returns the number of its arguments, including the word REPORT. */
+size_t report_command_init(struct report_command *c, const char *service, const char *id,
+                           const struct check_report *report);
+
+/* Returns "none", "error", "refused" or "timeout". */
 const char *failure_kind_name(enum failure_kind kind);
-/* The inverse of failure_kind_name. Returns false for any other name. */
-bool failure_kind_parse(const char *name, enum failure_kind *out);
+/* The inverse of failure_kind_name. Returns FAILURE_NONE for an unknown name. */
+enum failure_kind failure_kind_parse(const char *name);
 
 #endif

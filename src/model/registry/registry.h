@@ -110,16 +110,11 @@ struct event {
             bool off;         /* Ends both kinds of drain. */
             bool is_stopping; /* Starts DRAIN_STOPPING instead of DRAIN_PLAIN. */
         } drain;
-        struct {
-            enum check_status status;
-            const char *note;
-            const char *check; /* A CheckID or a number from 1, or NULL for all TTL checks. */
-        } report;              /* note may be NULL */
+        struct check_report report;
         struct {
             uint16_t check; /* Index into the instance's checks. */
             uint32_t epoch; /* Value of instance_checks.epoch when the probe started. */
-            enum check_status status;
-            const char *output;   /* May be NULL. Truncated to CHECK_OUTPUT_MAX. */
+            struct probe_result result;
             uint32_t duration_ms; /* From the start of the probe until this event is submitted. */
             bool is_unconfirmed;  /* See struct check_state. On a success, it means that a peer has probed. */
             bool is_cut_off;      /* No peer has confirmed the failure, and this node has recently lacked etcd too. */
@@ -143,8 +138,8 @@ struct event {
     } u;
 };
 
-/* Returns the input of check_step for an EVENT_PROBE_RESULT of the instance. For a failure, it classifies the output
- * and decides whether a few seconds of such failures may make the check critical. It changes nothing. */
+/* Returns the input of check_step for an EVENT_PROBE_RESULT of the instance. For a failure, it decides whether a few
+ * seconds of such failures may make the check critical. It changes nothing. */
 struct check_result instance_probe_result(const struct instance *i, const struct event *ev);
 
 /* ── the registry ── */

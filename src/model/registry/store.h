@@ -16,6 +16,7 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "model/registry/check.h"
 #include "base/minmax.h"
 #include "model/registry/kv.h"
 #include "model/spec/feature.h"
@@ -149,14 +150,12 @@ struct store_op {
     struct owner *owner;   /* Lease owner to write (NULL for this node), or the target of STORE_PROXY. */
     uint8_t reason;        /* For STORE_DELETE: the enum change_kind for the changelogs of other nodes. */
     bool has_passed;       /* New instance->has_passed, replicated so that nodes agree on protection mode. */
-    uint8_t status;        /* For STORE_PROXY: the enum check_status of a REPORT, or CHECK_NONE for RENEW. */
     bool prefers_takeover; /* For STORE_PROXY: fail with ERR_MOVED if this node could take ownership instead. */
     bool has_lost_address; /* See instance_has_lost_address. */
     /* For STORE_DELETE and STORE_SYNC: no put of the instance that is already in flight may commit after this. */
     bool is_deregistration;
     const char *actor;
-    const char *note;  /* The note of a proxied REPORT, or NULL. */
-    const char *check; /* The check that a proxied REPORT selects, or NULL. */
+    struct check_report report; /* For STORE_PROXY. Its status is CHECK_NONE for a RENEW. */
     /* The checks of an instance that became unhealthy, so that other nodes can show the reason. Otherwise NULL. */
     const struct instance_checks *checks;
 };

@@ -16,7 +16,7 @@
 
 /* The value of each feature is the level that it needs. */
 enum feature {
-    FEATURE_REPORT_FAILURE = FEATURE_LEVEL_1_1, /* REPORT names the kind of a failure. */
+    FEATURE_REPORT_FAILURE = FEATURE_LEVEL_1_1, /* REPORT takes FAILURE and PUBLIC. */
     FEATURE_STOPPING = FEATURE_LEVEL_1_1,       /* DRAIN and DEREGISTER take STOPPING. */
 };
 

@@ -41,7 +41,7 @@ struct dial {
     ev_io io;           /* watches the lookup's pipe, and later the socket */
     ev_timer timer;     /* timeout of the lookup, and later of each connection attempt */
     ev_tstamp deadline; /* deadline for the whole operation */
-    int code;           /* ERR_* code of the last failed attempt */
+    int os_errno;       /* of the last failed attempt; see dial_done_fn */
     dial_filter_fn *filter;
     const void *filter_arg;
     bool is_udp;
@@ -105,24 +105,24 @@ static void stop(struct dial *d)
     d->io.fd = -1;
 }
 
-/* Records why an attempt has failed: ERR_LIMIT if this host lacks a resource, and otherwise ERR_UNAVAILABLE. */
-static void set_error(struct dial *d, int os_errno)
+/* Records why an attempt has failed. */
+static void set_error(struct dial *d, int os_errno, const char *reason)
 {
-    bool is_local = os_errno == EMFILE || os_errno == ENFILE || os_errno == ENOMEM || os_errno == ENOBUFS ||
-                    os_errno == EADDRNOTAVAIL; /* EADDRNOTAVAIL means that no local port is free. */
-    d->code = is_local ? ERR_LIMIT : ERR_UNAVAILABLE;
-    snprintf(d->reason, sizeof(d->reason), "%s", dial_strerror(os_errno));
+    d->os_errno = os_errno;
+    snprintf(d->reason, sizeof(d->reason), "%s", reason);
 }
 
-/* Frees the dial, and then calls its callback with `fd`, which is the connected socket or an ERR_* code. */
+/* Frees the dial, and then calls its callback with the connected socket, or with the last failure if `fd` is -1. */
 static void finish(struct dial *d, int fd)
 {
-    dial_done_fn *done = d->done;
-    void *arg = d->arg;
-    char reason[ERR_TEXT_MAX];
-    memcpy(reason, d->reason, sizeof(reason));
+    const struct dial ended = *d;
     dial_cancel(d);
-    done(arg, fd, fd < 0 ? reason : "");
+    if (fd >= 0)
+        ended.done(ended.arg, fd, 0, "");
+    else if (dial_is_local_error(ended.os_errno))
+        ended.done(ended.arg, ERR_LIMIT, ended.os_errno, ended.reason);
+    else
+        ended.done(ended.arg, ERR_UNAVAILABLE, ended.os_errno, ended.reason);
 }
 
 /* Starts watching the current descriptor for `events`, with a timeout of `s` seconds. Does not block. */
@@ -140,19 +140,19 @@ static int start_connect(struct dial *d, const struct addrinfo *a)
     if (d->filter != NULL) {
         const char *denial = d->filter(d->filter_arg, a->ai_addr);
         if (denial != NULL) {
-            snprintf(d->reason, sizeof(d->reason), "%s", denial);
+            set_error(d, 0, denial);
             return -1;
         }
     }
     int type = d->is_udp ? SOCK_DGRAM : SOCK_STREAM;
     int fd = socket(a->ai_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0) {
-        set_error(d, errno);
+        set_error(d, errno, dial_strerror(errno));
         return -1;
     }
     int rc = connect(fd, a->ai_addr, a->ai_addrlen);
     if (rc != 0 && errno != EINPROGRESS) {
-        set_error(d, errno);
+        set_error(d, errno, dial_strerror(errno));
         close(fd);
         return -1;
     }
@@ -176,7 +176,7 @@ static void try_next(struct dial *d)
         start_watching(d, EV_WRITE, (d->deadline - ev_now(d->loop)) / n_addresses);
         return;
     }
-    finish(d, d->code);
+    finish(d, -1);
 }
 
 /* Handles a timeout. During the lookup it fails the dial, and during a connection attempt it moves on to the next
@@ -186,11 +186,11 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
     struct dial *d = timer->data;
     stop(d);
     if (dial_is_resolving(d)) {
-        snprintf(d->reason, sizeof(d->reason), "timeout while resolving the host name");
-        finish(d, d->code);
+        set_error(d, EHOSTUNREACH, "timeout while resolving the host name");
+        finish(d, -1);
         return;
     }
-    snprintf(d->reason, sizeof(d->reason), "%s", dial_strerror(ETIMEDOUT));
+    set_error(d, ETIMEDOUT, dial_strerror(ETIMEDOUT));
     try_next(d);
 }
 
@@ -210,7 +210,7 @@ static void on_connected(struct dial *d)
         return;
     }
     stop(d);
-    set_error(d, code);
+    set_error(d, code, dial_strerror(code));
     try_next(d);
 }
 
@@ -221,8 +221,10 @@ static void on_resolved(struct dial *d)
     struct dial_lookup *l = d->lookup;
     stop(d);
     d->lookup = NULL;
-    if (l->code != 0)
+    if (l->code != 0) {
+        d->os_errno = EHOSTUNREACH;
         snprintf(d->reason, sizeof(d->reason), "cannot resolve %s: %s", l->host, gai_strerror(l->code));
+    }
     d->found = d->next = l->found;
     l->found = NULL;
     lookup_release(l);
@@ -278,12 +280,8 @@ int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t t
     }
     memcpy(l->host, host, host_size);
     snprintf(l->port, sizeof(l->port), "%u", port);
-    *d = (struct dial){.loop = loop,
-                       .done = done,
-                       .arg = arg,
-                       .lookup = l,
-                       .deadline = ev_now(loop) + timeout_ms / 1e3,
-                       .code = ERR_UNAVAILABLE};
+    *d =
+        (struct dial){.loop = loop, .done = done, .arg = arg, .lookup = l, .deadline = ev_now(loop) + timeout_ms / 1e3};
     ev_io_init(&d->io, on_io, -1, 0);
     ev_timer_init(&d->timer, on_timer, 0., 0.);
     d->io.data = d->timer.data = d;

@@ -15,8 +15,9 @@ struct sockaddr;
 
 /* Called once from the event loop, after the dial has been freed. On success the callback owns `fd`, a connected
  * non-blocking socket with TCP_NODELAY. Otherwise `reason` describes the last failure, and `fd` is ERR_LIMIT if this
- * host ran out of descriptors, ports or memory, or else ERR_UNAVAILABLE. */
-typedef void dial_done_fn(void *arg, int fd, const char *reason);
+ * host ran out of descriptors, ports or memory, or else ERR_UNAVAILABLE. `os_errno` is then the cause: EHOSTUNREACH
+ * also stands for a failed lookup, and 0 for an address that the filter has rejected. */
+typedef void dial_done_fn(void *arg, int fd, int os_errno, const char *reason);
 
 /* Starts connecting to `host` (copied), a name or an IP address without brackets. `timeout_ms` covers the lookup and
  * all attempts. Returns 0, ERR_NOMEM, or ERR_IO if out of descriptors or threads; `done` is called only after 0. */

@@ -3,6 +3,12 @@
 #include <errno.h>
 #include <string.h>
 
+bool dial_is_local_error(int os_errno)
+{
+    return os_errno == EMFILE || os_errno == ENFILE || os_errno == ENOMEM || os_errno == ENOBUFS ||
+           os_errno == EADDRNOTAVAIL; /* No local port is free. */
+}
+
 const char *dial_strerror(int os_errno)
 {
     switch (os_errno) { /* Common errors have their own lower-case messages. */

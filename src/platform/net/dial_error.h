@@ -2,6 +2,10 @@
 #ifndef PLATFORM_NET_DIAL_ERROR_H
 #define PLATFORM_NET_DIAL_ERROR_H
 
+#include <stdbool.h>
+
+/* Returns whether an errno value means that this host has run out of descriptors, ports or memory. */
+bool dial_is_local_error(int os_errno);
 /* Returns a static description of an errno value for use inside a message, such as "connection refused". */
 const char *dial_strerror(int os_errno);
 

@@ -75,6 +75,8 @@ void grpc_free(struct grpc *g);
 bool grpc_is_resolving(const struct grpc *g);
 /* Returns true while the TCP handshake is in progress. */
 bool grpc_is_connecting(const struct grpc *g);
+/* Returns why the connection could not be opened, as the `os_errno` of dial_done_fn, or 0 for any other reason. */
+int grpc_open_errno(const struct grpc *g);
 /* Returns true if new calls can be made: the connection is open and the server has not sent GOAWAY. */
 bool grpc_is_ready(const struct grpc *g);
 /* Returns tls_server_expiry_us of an open connection, or 0 without TLS. */

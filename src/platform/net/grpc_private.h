@@ -16,6 +16,7 @@ struct grpc {
     struct grpc_callbacks callbacks;
     enum grpc_state state, reported; /* current state, and the last state reported to the callbacks */
     int code;                        /* ERR_* code, set in state GRPC_CLOSED */
+    int open_errno;                  /* see grpc_open_errno */
     char reason[ERR_TEXT_MAX];
 
     /* Managed by grpc.c. */

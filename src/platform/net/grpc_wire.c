@@ -13,6 +13,7 @@
  * other components have already run and would not process the work that a handler creates. */
 #include "platform/net/grpc_private.h"
 
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -211,19 +212,22 @@ static void check_keepalive(struct grpc *g)
 static void on_timer(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct grpc *g = timer->data;
-    if (g->state == GRPC_OPENING)
-        fail(g, ERR_UNAVAILABLE, "request timed out");
-    else if (g->state == GRPC_OPEN)
+    if (g->state == GRPC_OPENING) {
+        g->open_errno = ETIMEDOUT;
+        fail(g, ERR_UNAVAILABLE, dial_strerror(ETIMEDOUT));
+    } else if (g->state == GRPC_OPEN) {
         check_keepalive(g);
+    }
     grpc_dispatch(g);
 }
 
 /* Called with the connected socket, or with an ERR_* code in `fd`, which fails the connection. Starts TLS if it is
  * configured, and schedules the first write. */
-static void on_dialled(void *arg, int fd, const char *reason)
+static void on_dialled(void *arg, int fd, int os_errno, const char *reason)
 {
     struct grpc *g = arg;
     g->dial = NULL;
+    g->open_errno = os_errno;
     if (fd < 0) {
         fail(g, fd, reason);
         return;
@@ -268,6 +272,11 @@ bool grpc_is_resolving(const struct grpc *g)
 bool grpc_is_connecting(const struct grpc *g)
 {
     return g->dial != NULL && !dial_is_resolving(g->dial);
+}
+
+int grpc_open_errno(const struct grpc *g)
+{
+    return g->open_errno;
 }
 
 void grpc_wire_stop(struct grpc *g)

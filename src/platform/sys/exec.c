@@ -126,7 +126,7 @@ static void report_result(struct child_process *j, int status, const char *summa
 }
 
 /* Kills the program and reports the result immediately. on_child_exit reaps it later. */
-static void kill_and_report(struct child_process *j, const char *summary)
+static void kill_and_report(struct child_process *j, int status, const char *summary)
 {
     kill_group(j);
     close_pipe(j);
@@ -135,7 +135,7 @@ static void kill_and_report(struct child_process *j, const char *summary)
     ev_timer_start(j->runner->loop, &j->on_timeout);
     list_remove(&j->link);
     j->is_dying = true;
-    report_result(j, PROGRAM_KILLED, summary);
+    report_result(j, status, summary);
 }
 
 /* ── event handlers ── */
@@ -169,7 +169,7 @@ static void on_output(struct ev_loop *loop, ev_io *io, int revents)
     if (!read_output(j)) {
         char summary[64];
         snprintf(summary, sizeof(summary), "killed after %d bytes of output", OUTPUT_MAX);
-        kill_and_report(j, summary);
+        kill_and_report(j, PROGRAM_KILLED, summary);
     }
 }
 
@@ -183,7 +183,7 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int revents)
     }
     char duration[DURATION_TEXT_MAX], summary[64];
     snprintf(summary, sizeof(summary), "timeout after %s", duration_format(j->timeout_ms, duration));
-    kill_and_report(j, summary);
+    kill_and_report(j, PROGRAM_TIMED_OUT, summary);
 }
 
 /* Returns the exit status or PROGRAM_KILLED, and describes it in `summary`. */

@@ -9,11 +9,12 @@
 
 struct program_runner;
 
-#define PROGRAM_KILLED (-1) /* killed by a signal, on timeout, or for exceeding the output limit */
-#define PROGRAM_LOST   (-2) /* The exit status could not be retrieved. */
+#define PROGRAM_KILLED    (-1) /* killed by a signal, or for exceeding the output limit */
+#define PROGRAM_LOST      (-2) /* The exit status could not be retrieved. */
+#define PROGRAM_TIMED_OUT (-3)
 
 struct program_result {
-    int status;          /* exit status, PROGRAM_KILLED or PROGRAM_LOST */
+    int status;          /* exit status, or one of the values above */
     const char *summary; /* how the program ended, such as "exit 1" or "timeout after 10s" */
     const char *output;  /* the start of the program's output, not sanitized */
 };

@@ -10,6 +10,7 @@
 #include "base/duration.h"
 #include "base/must.h"
 #include "tests/lib/c/heap.h"
+#include "tests/lib/c/sample_result.h"
 
 #define FIRST_REVISION 100
 
@@ -415,11 +416,10 @@ static void do_probe(struct registry_fixture *w, const struct words *a)
     const char *epoch = script_option(a, "epoch", 0);
     struct event ev = {.type = EVENT_PROBE_RESULT, .service = a->at[1], .id = a->at[2]};
     ev.u.probe.check = (uint16_t)script_number(a->at[3]);
-    ev.u.probe.status = parse_status(a->at[4]);
+    ev.u.probe.result = sample_result(parse_status(a->at[4]), a->n > 5 ? a->at[5] : NULL);
     ev.u.probe.epoch = epoch != NULL                    ? (uint32_t)script_number(epoch)
                        : i != NULL && i->checks != NULL ? i->checks->epoch
                                                         : 0;
-    ev.u.probe.output = a->n > 5 ? a->at[5] : NULL;
     script_step(w, &ev);
 }
 
@@ -694,8 +694,8 @@ static void dump_instance(const struct instance *i, const char *file, struct buf
     for (size_t c = 0; c < instance_n_checks(i); c++)
         buf_printf(out, "; %s: %s since %" PRIu64 ".%03" PRIu64 "%s%s", i->checks->specs[c].text,
                    check_status_name(i->checks->states[c].status), i->checks->states[c].since_ms / 1000,
-                   i->checks->states[c].since_ms % 1000, i->checks->states[c].output != NULL ? ", " : "",
-                   i->checks->states[c].output != NULL ? i->checks->states[c].output : "");
+                   i->checks->states[c].since_ms % 1000, i->checks->states[c].output.text != NULL ? ", " : "",
+                   i->checks->states[c].output.text != NULL ? i->checks->states[c].output.text : "");
     buf_printf(out, "%s%s; revision %" PRIu64 "\n", file != NULL ? "; file " : "", file != NULL ? file : "",
                i->revision);
 }

@@ -27,8 +27,7 @@ void script_print_shared_op(struct registry_fixture *w, const struct store_op *o
 {
     if (op->kind == STORE_PROXY)
         buf_printf(&w->out, " %s to %s",
-                   op->status == CHECK_NONE ? "renewal" : check_status_name((enum check_status)op->status),
-                   op->owner->name);
+                   op->report.status == CHECK_NONE ? "renewal" : check_status_name(op->report.status), op->owner->name);
     if (op->kind == STORE_PROXY || op->kind == STORE_SYNC)
         return;
     if (op->kind == STORE_DELETE)

@@ -81,6 +81,20 @@ def test_a_peer_takes_over_what_a_node_cannot_reach(network, cluster, listen, fa
         wait_until(lambda: not owners(a), what="remove= applies once both nodes fail to reach the instances")
 
 
+@pytest.mark.parametrize("text", ["db is down", "127.0.0.2:5432 - no response"])
+def test_the_words_of_a_script_do_not_decide_while_etcd_is_down(cluster, tmp_path, text):
+    script, broken = tmp_path / "probe", tmp_path / "broken"
+    script.write_text(f"#!/bin/sh\ntest -e {broken} || exit 0\necho '{text}'\nexit 2\n")
+    script.chmod(0o755)
+    c = cluster(nodes=0)
+    a, _ = (c.add(name, config=f"[script probe]\ncommand = {script}\n") for name in "ab")
+    a.call("REGISTER", "db", "127.0.0.2", 5432, "TTL", 0, "CHECK", "script:probe interval=200ms")
+    c.wait_answer("db", ["127.0.0.2"])
+    c.etcd.members[0].kill()
+    broken.touch()
+    c.wait_answer("db", [])
+
+
 def fill(etcd):
     with pytest.raises(AssertionError, match="space exceeded"):
         for _ in range(100):

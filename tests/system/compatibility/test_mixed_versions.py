@@ -85,7 +85,8 @@ def follow_leases_and_reports(owner, other, service):
 
     n_proxied = info(other, "cluster_proxied")
     other.call("RENEW", service, "a")
-    other.call("REPORT", service, "a", "CRITICAL", "db is down", "CHECK", 1)
+    new_options = ["FAILURE", "error", "PUBLIC", 2] if other.node == "new" else []  # It must not pass them on.
+    other.call("REPORT", service, "a", "CRITICAL", "db is down", "CHECK", 1, *new_options)
     wait_served(both, service, STEADY)
     other.call("REPORT", service, "a", "PASSING")
     wait_served(both, service, STEADY, CHANGING)

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "agent/inventory.h"
+#include "tests/lib/c/sample_result.h"
 
 struct fixture {
     struct inventory *inventory;
@@ -17,7 +18,7 @@ struct fixture {
 };
 
 static void ignore_status(const char *service, const struct instance_spec *registered, size_t check,
-                          enum check_status status, const char *output)
+                          const struct check_state *state)
 {
 }
 
@@ -91,7 +92,8 @@ static struct probe_job next_probe(struct fixture *f)
 static void run_probe(struct fixture *f, enum check_status status, const char *output)
 {
     uint64_t probe = next_probe(f).probe;
-    inventory_done(f->inventory, probe, status, output, f->now_ms);
+    const struct probe_result result = sample_result(status, output);
+    inventory_done(f->inventory, probe, &result, f->now_ms);
 }
 
 static void confined_checks_reach_only_the_instance(void **state)
@@ -172,7 +174,7 @@ static void a_removed_instance_is_not_probed(void **state)
     assert_int_equal(put(f->source, "k", "10.0.0.2", "tcp://:80", plain), 0);
     uint64_t probe = next_probe(f).probe;
     source_remove(f->source, "k");
-    inventory_done(f->inventory, probe, CHECK_PASSING, "", f->now_ms);
+    inventory_done(f->inventory, probe, &(struct probe_result){.status = CHECK_PASSING, .summary = ""}, f->now_ms);
     assert_false(inventory_due(f->inventory, f->now_ms + 60000, &p));
     assert_int_equal(inventory_next_ms(f->inventory), UINT64_MAX);
     assert_int_equal(manifest(f)->n, 0);

@@ -531,7 +531,7 @@ static void buffered_output_is_limited(void **state)
 {
     static char note[64 * 1024];
     static char input[64 * 1024];
-    const struct proxy_request q = {.service = "", .id = "", .status = CHECK_PASSING, .note = note};
+    const struct proxy_request q = {.service = "", .id = "", .report = {.status = CHECK_PASSING, .note = note}};
     const size_t n_fitting = PEERS_OUTPUT_MAX / sizeof(note) - 1;
     unsigned n_failed = 0;
     size_t n_note_bytes = 0;

@@ -26,8 +26,8 @@ static enum check_status status_at(const struct instance *i, uint16_t k)
 /* Returns the output of check `k`: that of its last run here, else the one that catalog/register stored, else "". */
 static const char *output_at(const struct instance *i, uint16_t k)
 {
-    if (k < instance_n_checks(i) && i->checks->states[k].output != NULL)
-        return i->checks->states[k].output;
+    if (k < instance_n_checks(i) && i->checks->states[k].output.text != NULL)
+        return i->checks->states[k].output.text;
     const char *stored = spec_check_meta(i->spec, META_OUTPUT, k);
     return stored != NULL ? stored : "";
 }
@@ -59,6 +59,7 @@ static void fill_real(const struct instance *i, uint16_t k, struct consul_check 
         snprintf(out->name, sizeof(out->name), "Service '%s' check", i->service->name);
     out->status = status_at(i, k);
     out->output = output_at(i, k);
+    out->public_len = k < instance_n_checks(i) ? i->checks->states[k].output.public_len : 0;
     out->notes = notes != NULL ? notes : "";
     out->type = consul_type_name(http_check_spec(i, k)->type);
 }
@@ -83,6 +84,7 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
         out->notes = instance_drain_reason(i);
     out->status = CHECK_CRITICAL;
     out->output = instance_state_name(i->state);
+    out->public_len = strlen(out->output);
 }
 
 /* Returns true if the instance is drained, or if its status is worse than that of all its real checks. */
@@ -145,7 +147,7 @@ void consul_write_check(struct json *j, const char *key, const struct http_call 
     char id[HTTP_ID_MAX], output[CHECK_OUTPUT_MAX];
     struct consul_check shown = *c;
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
-        shown.output = check_output_public(c->output, output);
+        shown.output = check_output_public(c->output, c->public_len, output);
     if (key != NULL)
         json_name(j, key);
     json_open(j, NULL, '{');

@@ -114,7 +114,8 @@ const struct api_type api_native_types[] = {
         {"from", "one of instance service", "What defines the check."},
         {"status", "one of none passing warning critical", NULL},
         {"since_ms", "integer", "The time in this status."},
-        {"output", "string", NULL})},
+        {"output", "string", NULL},
+        {"failure", "optional one of error refused timeout", "The kind of the latest result, if it is a failure."})},
     {"Region", "The instances of a service in a region, and the routing of the region's clients.",
      .members = API_MEMBERS(
         {"region", "string", NULL},

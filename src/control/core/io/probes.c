@@ -52,14 +52,15 @@ static void warn_not_started(struct probes *p, const char *reason)
 }
 
 /* Passes the result of a probe to the core. CHECK_NONE means that it could not start, which causes a warning. */
-static void on_done(void *arg, uint64_t probe, enum check_status status, const char *output)
+static void on_done(void *arg, uint64_t probe, const struct probe_result *result)
 {
     struct probes *p = arg;
-    if (status == CHECK_NONE)
-        warn_not_started(p, output);
+    static const struct probe_result discarded = {.status = CHECK_NONE, .summary = ""};
+    if (result->status == CHECK_NONE)
+        warn_not_started(p, result->summary);
     if (p->deps.lifecycle->upgrade >= UPGRADE_SETTLING)
-        status = CHECK_NONE; /* Discard the result: the registry is being handed to the new process. */
-    core_probe_done(p->deps.core, probe, status, output, p->deps.time);
+        result = &discarded; /* The registry is being handed to the new process. */
+    core_probe_done(p->deps.core, probe, result, p->deps.time);
 }
 
 /* Called when a target has closed a connection that a probe had opened. Its process may have died, so the scheduler
@@ -216,7 +217,7 @@ void probes_run(struct probes *p, const struct probe_job *job)
     if (rc == 0)
         rc = prober_start(p->prober, job, &e);
     if (rc != 0)
-        on_done(p, job->probe, CHECK_NONE, e.text);
+        on_done(p, job->probe, &(struct probe_result){.status = CHECK_NONE, .summary = e.text});
 }
 
 /* Called for each registration. Returns ERR_BADARG if the guard is certain to deny the target of one of its checks, and

@@ -20,6 +20,7 @@
 #include "control/health/io/connect_watch.h"
 #include "control/health/io/idle.h"
 #include "control/health/io/lookups.h"
+#include "control/health/io/result.h"
 #include "platform/net/grpc.h"
 #include "proto/health.pb-c.h"
 
@@ -137,27 +138,27 @@ static void probe_free(struct probe *p)
 }
 
 /* Frees the probe, with any connection that it still has, and then reports its result. */
-static void finish(struct probe *p, enum check_status status, const char *output)
+static void finish(struct probe *p, struct probe_result result)
 {
     struct probe_grpc *owner = p->owner;
     uint64_t id = p->id;
-    char text[CHECK_OUTPUT_MAX];
-    target_output(&p->target, output, text);
+    char summary[CHECK_OUTPUT_MAX];
+    target_annotate(&p->target, &result, summary);
     probe_free(p);
-    owner->done(owner->arg, id, status, text);
+    owner->done(owner->arg, id, &result);
 }
 
 /* Ends the probe as critical. A host name lookup that is still running is recorded as abandoned. */
 static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct probe *p = timer->data;
-    char text[TARGET_TIMEOUT_MAX];
+    char text[RESULT_TIMEOUT_MAX];
     if (grpc_is_resolving(p->connection->grpc))
         lookups_abandon(p->owner->lookups, p->target.client, clock_mono_ms());
     if (p->connect.is_late && grpc_is_connecting(p->connection->grpc))
-        finish(p, CHECK_CRITICAL, CHECK_OUTPUT_NO_CONNECTION);
+        finish(p, result_timeout(TIMEOUT_CONNECT, RESULT_NO_CONNECTION));
     else
-        finish(p, CHECK_CRITICAL, target_timeout_text(p->spec->timeout_ms, text));
+        finish(p, result_timeout(TIMEOUT_RESPONSE, result_timeout_text(p->spec->timeout_ms, text)));
 }
 
 static bool is_connecting(const void *arg)
@@ -207,7 +208,7 @@ static void on_ended(void *arg, const struct grpc_end *end)
     int status = status_of(end);
     keep_connection(p);
     if (status == SERVING) {
-        finish(p, CHECK_PASSING, "SERVING");
+        finish(p, result_passing("SERVING"));
         return;
     }
     if (status == SERVICE_UNKNOWN)
@@ -219,8 +220,11 @@ static void on_ended(void *arg, const struct grpc_end *end)
     else if (end->status == GRPC_OK)
         snprintf(text, sizeof(text), "the gRPC health status is neither SERVING nor NOT_SERVING");
     else
-        snprintf(text, sizeof(text), "gRPC status %d: %.200s", (int)end->status, end->reason);
-    finish(p, CHECK_CRITICAL, text);
+        snprintf(text, sizeof(text), "gRPC status %d", (int)end->status);
+    struct probe_result result = result_error(text);
+    if (status == NO_STATUS && end->status != GRPC_UNIMPLEMENTED)
+        result.detail = end->reason;
+    finish(p, result);
 }
 
 /* Sends the health request on the probe's connection; on_ended gets the result. Returns false if out of memory. */
@@ -239,9 +243,9 @@ static void on_opened(void *arg)
     struct probe *p = c->probe;
     p->owner->cost(p->owner->arg, p->id, p->spec->type == CHECK_GRPCS ? PROBE_COST_HANDSHAKE : PROBE_COST_CONNECTION);
     if (!grpc_is_ready(c->grpc)) /* the server announced its shutdown during the handshake */
-        finish(p, CHECK_CRITICAL, "the gRPC server is shutting down");
+        finish(p, result_error("the gRPC server is shutting down"));
     else if (!start_call(p))
-        finish(p, CHECK_NONE, "out of memory");
+        finish(p, result_unknown("out of memory"));
 }
 
 /* Called when a connection fails or is closed. Its probe ends as critical, or without a verdict (CHECK_NONE) if this
@@ -250,7 +254,10 @@ static void on_closed(void *arg, int code, const char *reason)
 {
     struct connection *c = arg;
     if (c->probe != NULL) {
-        finish(c->probe, code == ERR_LIMIT ? CHECK_NONE : CHECK_CRITICAL, reason);
+        if (code == ERR_LIMIT)
+            finish(c->probe, result_unknown(reason));
+        else
+            finish(c->probe, result_of_errno(grpc_open_errno(c->grpc), reason));
         return;
     }
     struct idle_connections *connections = c->owner->connections;

@@ -27,7 +27,9 @@
 #include "control/health/io/idle.h"
 #include "control/health/io/lookups.h"
 #include "control/health/io/request.h"
+#include "control/health/io/result.h"
 #include "platform/net/curl_loop.h"
+#include "platform/net/dial_error.h"
 #include "platform/net/tls.h"
 #include "base/minmax.h"
 
@@ -70,47 +72,39 @@ struct probe_net {
 
 /* ── results ── */
 
-/* Returns true if the probe failed because this host, not the target, ran out of resources. */
-static bool is_local_error(CURLcode code, long os_errno)
+/* Returns the errno of the transfer's last failed system call, or 0. libcurl may keep one from an earlier transfer. */
+static int transfer_errno(const struct probe_transfer *t)
 {
-    if (code == CURLE_OUT_OF_MEMORY || code == CURLE_FAILED_INIT)
-        return true;
-    bool is_exhausted = os_errno == EMFILE || os_errno == ENFILE || os_errno == ENOMEM || os_errno == ENOBUFS ||
-                        os_errno == EADDRNOTAVAIL; /* out of ephemeral ports */
-    return is_exhausted && code == CURLE_COULDNT_CONNECT;
+    long os_errno = 0;
+    curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno);
+    if (os_errno == 0 || dial_is_local_error(t->open_errno))
+        return t->open_errno;
+    return (int)os_errno;
 }
 
-/* Returns whether the system's error is the cause of the failure. libcurl may keep one from an earlier transfer. */
-static bool is_caused_by_os(const struct probe_transfer *t, CURLcode code, long os_errno)
+/* Returns the result of a transfer that libcurl has failed with `code`. */
+static struct probe_result failure_of(const struct probe_transfer *t, CURLcode code, char summary[CHECK_OUTPUT_MAX])
 {
-    if (os_errno == 0)
-        return false;
-    if (code == CURLE_RECV_ERROR || code == CURLE_SEND_ERROR)
-        return strstr(t->error, strerror((int)os_errno)) != NULL;
-    return code == CURLE_COULDNT_CONNECT;
-}
-
-/* Writes the check output for a failed transfer. A message of the system gets a lower-case initial. */
-static void format_error(const struct probe_transfer *t, CURLcode code, long os_errno, char *out, size_t cap)
-{
-    if (code == CURLE_OPERATION_TIMEDOUT && t->connect.is_late) {
-        snprintf(out, cap, CHECK_OUTPUT_NO_CONNECTION);
-    } else if (code == CURLE_OPERATION_TIMEDOUT) {
-        target_timeout_text(t->request.spec->timeout_ms, out);
-    } else if (code == CURLE_COULDNT_RESOLVE_HOST) {
-        snprintf(out, cap, "cannot resolve %s", target_address(&t->request.target, t->request.host));
-    } else if (code == CURLE_GOT_NOTHING) {
-        snprintf(out, cap, "connection closed without a response");
-    } else if (is_caused_by_os(t, code, os_errno)) {
-        snprintf(out, cap, "%s", strerror((int)os_errno));
-        bool is_capitalized_word = out[0] >= 'A' && out[0] <= 'Z' && out[1] >= 'a';
-        if (is_capitalized_word)
-            out[0] = (char)(out[0] - 'A' + 'a');
-    } else if (t->error[0] != '\0') {
-        snprintf(out, cap, "%s", t->error);
-    } else {
-        snprintf(out, cap, "%s", curl_easy_strerror(code));
+    if (code == CURLE_OPERATION_TIMEDOUT && t->connect.is_late)
+        return result_timeout(TIMEOUT_CONNECT, RESULT_NO_CONNECTION);
+    if (code == CURLE_OPERATION_TIMEDOUT)
+        return result_timeout(TIMEOUT_RESPONSE, result_timeout_text(t->request.spec->timeout_ms, summary));
+    if (code == CURLE_COULDNT_RESOLVE_HOST) {
+        snprintf(summary, CHECK_OUTPUT_MAX, "cannot resolve %s", target_address(&t->request.target, t->request.host));
+        return result_timeout(TIMEOUT_NONE, summary);
     }
+    if (code == CURLE_GOT_NOTHING)
+        return result_error("connection closed without a response");
+    int os_errno = transfer_errno(t);
+    if (code == CURLE_COULDNT_CONNECT && os_errno != 0)
+        return result_of_errno(os_errno, dial_strerror(os_errno));
+    bool has_lost_connection = code == CURLE_RECV_ERROR || code == CURLE_SEND_ERROR;
+    if (has_lost_connection && strstr(t->error, strerror(os_errno)) != NULL) /* Only the wording depends on this. */
+        return result_error(dial_strerror(os_errno));
+    snprintf(summary, CHECK_OUTPUT_MAX, "%s", t->error[0] != '\0' ? t->error : curl_easy_strerror(code));
+    if (code == CURLE_OUT_OF_MEMORY || code == CURLE_FAILED_INIT)
+        return result_unknown(summary);
+    return result_error(summary);
 }
 
 static bool is_connect_only(const struct check_spec *spec)
@@ -125,29 +119,22 @@ static bool needs_fresh_connection(const struct check_spec *spec)
     return is_connect_only(spec) || spec->is_consul;
 }
 
-/* Returns the check status for a finished transfer, and writes its output. `status` is the HTTP status. CHECK_NONE
- * means that this host lacked resources, so the target's health is unknown. */
-static enum check_status evaluate(const struct probe_transfer *t, CURLcode code, long status,
-                                  char out[CHECK_OUTPUT_MAX])
+/* Returns the result of a finished transfer. `status` is the HTTP status. */
+static struct probe_result evaluate(const struct probe_transfer *t, CURLcode code, long status,
+                                    struct result_texts *texts)
 {
     /* A denial does not matter if another address of the host was allowed and used. */
     bool sent_no_request = !t->has_socket || code == CURLE_ABORTED_BY_CALLBACK;
     if (t->denial != NULL && sent_no_request) {
-        snprintf(out, CHECK_OUTPUT_MAX, "%s%s", t->denial, t->request.n_redirects > 0 ? " (after a redirect)" : "");
-        return CHECK_CRITICAL;
+        snprintf(texts->summary, sizeof(texts->summary), "%s%s", t->denial,
+                 t->request.n_redirects > 0 ? " (after a redirect)" : "");
+        return result_error(texts->summary);
     }
-    if (code != CURLE_OK) {
-        long os_errno = 0;
-        curl_easy_getinfo(t->easy, CURLINFO_OS_ERRNO, &os_errno); /* may be left over from an earlier probe */
-        if (os_errno == 0 || is_local_error(code, t->open_errno))
-            os_errno = t->open_errno;
-        format_error(t, code, os_errno, out, CHECK_OUTPUT_MAX);
-        return is_local_error(code, os_errno) ? CHECK_NONE : CHECK_CRITICAL;
-    }
-    if (!is_connect_only(t->request.spec))
-        return request_verdict(&t->request, status, out);
-    strcpy(out, "connected");
-    return CHECK_PASSING;
+    if (code != CURLE_OK)
+        return failure_of(t, code, texts->summary);
+    if (is_connect_only(t->request.spec))
+        return result_passing("connected");
+    return request_verdict(&t->request, status, texts);
 }
 
 /* ── transfers ── */
@@ -392,12 +379,13 @@ static CURLcode follow(struct probe_net *n, struct probe_transfer *t, long statu
 /* Evaluates the transfer, releases it, and then reports the probe's result. */
 static void finish(struct probe_net *n, struct probe_transfer *t, CURLcode code, long http_status)
 {
-    char result[CHECK_OUTPUT_MAX], output[CHECK_OUTPUT_MAX];
-    enum check_status status = evaluate(t, code, http_status, result);
+    char annotated[CHECK_OUTPUT_MAX];
+    struct result_texts texts;
+    struct probe_result result = evaluate(t, code, http_status, &texts);
     uint64_t probe = t->probe;
-    target_output(&t->request.target, result, output);
+    target_annotate(&t->request.target, &result, annotated);
     transfer_release(n, t);
-    n->done(n->arg, probe, status, output);
+    n->done(n->arg, probe, &result);
 }
 
 /* Sends the current request again, after a reused or late connection was discarded. Ends the probe instead if its

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "control/health/io/result.h"
 #include "platform/sys/exec.h"
 #include "platform/sys/exec_env.h"
 #include "base/minmax.h"
@@ -18,18 +19,20 @@ struct script_runner {
     void *arg;
 };
 
-/* Maps a script's exit status to a check status. If the exit status was lost, the health is unknown (CHECK_NONE). */
-static enum check_status status_of(int exit_status)
+/* Maps a script's exit status to a result. Whatever the script prints is part of the summary, and decides nothing. */
+static struct probe_result result_of(int exit_status, const char *summary)
 {
     switch (exit_status) {
     case 0:
-        return CHECK_PASSING;
+        return result_passing(summary);
     case 1:
-        return CHECK_WARNING;
+        return (struct probe_result){.status = CHECK_WARNING, .summary = summary};
     case PROGRAM_LOST:
-        return CHECK_NONE;
+        return result_unknown(summary);
+    case PROGRAM_TIMED_OUT:
+        return result_timeout(TIMEOUT_RESPONSE, summary);
     default:
-        return CHECK_CRITICAL;
+        return result_error(summary);
     }
 }
 
@@ -37,8 +40,9 @@ static enum check_status status_of(int exit_status)
 static void on_end(void *arg, uint64_t number, const struct program_result *end)
 {
     struct script_runner *r = arg;
-    char output[CHECK_OUTPUT_MAX];
-    r->done(r->arg, number, status_of(end->status), program_describe(end, output, sizeof(output)));
+    char summary[CHECK_OUTPUT_MAX];
+    const struct probe_result result = result_of(end->status, program_describe(end, summary, sizeof(summary)));
+    r->done(r->arg, number, &result);
 }
 
 /* Returns the script's timeout in milliseconds. A check may shorten the script's configured timeout, but not extend

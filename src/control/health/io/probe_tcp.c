@@ -2,9 +2,9 @@
 
 #include <errno.h>
 #include <stdlib.h>
-#include <string.h>
 #include <unistd.h>
 
+#include "control/health/io/result.h"
 #include "platform/net/dial.h"
 
 struct tcp_attempt {
@@ -16,24 +16,21 @@ struct tcp_attempt {
     struct dial *dial;
 };
 
-/* Called when the connection attempt has ended. Closes the socket, reports the probe's result and frees the attempt. A
- * negative `fd` is an error code; ERR_LIMIT means that this host lacked resources, so the health is unknown. */
-static void on_dialled(void *arg, int fd, const char *reason)
+/* Called when the connection attempt has ended. Closes the socket, reports the probe's result and frees the attempt. */
+static void on_dialled(void *arg, int fd, int os_errno, const char *reason)
 {
     struct tcp_attempt *a = arg;
-    char timeout[TARGET_TIMEOUT_MAX], output[CHECK_OUTPUT_MAX];
-    enum check_status status = CHECK_CRITICAL;
-    if (fd >= 0) {
+    char timeout[RESULT_TIMEOUT_MAX], summary[CHECK_OUTPUT_MAX];
+    struct probe_result result = result_passing("connected");
+    if (fd >= 0)
         close(fd);
-        status = CHECK_PASSING;
-        reason = "connected";
-    } else if (fd == ERR_LIMIT) {
-        status = CHECK_NONE;
-    } else if (strcmp(reason, dial_strerror(ETIMEDOUT)) == 0) {
-        reason = target_timeout_text(a->timeout_ms, timeout);
-    }
+    else if (os_errno == ETIMEDOUT)
+        result = result_timeout(TIMEOUT_CONNECT, result_timeout_text(a->timeout_ms, timeout));
+    else
+        result = result_of_errno(os_errno, reason);
+    target_annotate(&a->target, &result, summary);
     list_remove(&a->link);
-    a->owner->done(a->owner->arg, a->probe, status, target_output(&a->target, reason, output));
+    a->owner->done(a->owner->arg, a->probe, &result);
     free(a);
 }
 

@@ -9,6 +9,7 @@
 
 #include "base/io/clock.h"
 #include "control/health/io/lookups.h"
+#include "control/health/io/result.h"
 #include "platform/net/dial.h"
 
 struct udp_exchange {
@@ -34,10 +35,11 @@ static void exchange_free(struct udp_exchange *x)
 }
 
 /* Reports the probe's result, closes its socket and frees it. */
-static void finish(struct udp_exchange *x, enum check_status status, const char *output)
+static void finish(struct udp_exchange *x, struct probe_result result)
 {
-    char text[CHECK_OUTPUT_MAX];
-    x->owner->done(x->owner->arg, x->probe, status, target_output(&x->target, output, text));
+    char summary[CHECK_OUTPUT_MAX];
+    target_annotate(&x->target, &result, summary);
+    x->owner->done(x->owner->arg, x->probe, &result);
     exchange_free(x);
 }
 
@@ -50,10 +52,13 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
     char match[CHECK_SPEC_TEXT_MAX];
     if (x->dial != NULL && dial_is_resolving(x->dial)) {
         lookups_abandon(x->owner->lookups, x->target.client, clock_mono_ms());
-        finish(x, CHECK_CRITICAL, "timeout while resolving the host name");
+        finish(x, result_timeout(TIMEOUT_RESPONSE, "timeout while resolving the host name"));
     } else if (x->dial == NULL) {
         bool expects_response = check_option(x->spec, "match", match) > 0;
-        finish(x, expects_response ? CHECK_CRITICAL : CHECK_PASSING, "no response");
+        if (expects_response)
+            finish(x, result_timeout(TIMEOUT_RESPONSE, "no response"));
+        else
+            finish(x, result_passing("no response"));
     }
 }
 
@@ -67,29 +72,28 @@ static void on_readable(struct ev_loop *loop, ev_io *io, int events)
     if (len < 0 && errno == EAGAIN)
         return;
     if (len < 0)
-        finish(x, CHECK_CRITICAL, dial_strerror(errno));
+        finish(x, result_of_errno(errno, dial_strerror(errno)));
     else if (memmem(response, (size_t)len, match, match_len) == NULL)
-        finish(x, CHECK_CRITICAL, "the response does not match");
+        finish(x, result_error("the response does not match"));
     else
-        finish(x, CHECK_PASSING, "response received");
+        finish(x, result_passing("response received"));
 }
 
 /* Called with the connected socket, or a negative error code. Sends the check's `body` and waits for a response. A
  * failure ends the probe as critical, or without a verdict (CHECK_NONE) if this host lacked resources. */
-static void on_dialled(void *arg, int fd, const char *reason)
+static void on_dialled(void *arg, int fd, int os_errno, const char *reason)
 {
     struct udp_exchange *x = arg;
     char body[CHECK_SPEC_TEXT_MAX];
     x->dial = NULL;
     ev_io_set(&x->io, fd, EV_READ);
     if (fd < 0) {
-        finish(x, fd == ERR_LIMIT ? CHECK_NONE : CHECK_CRITICAL, reason);
+        finish(x, result_of_errno(os_errno, reason));
         return;
     }
     size_t body_len = check_option(x->spec, "body", body);
     if (send(fd, body, body_len, 0) < 0) {
-        bool is_local_failure = errno == ENOBUFS || errno == ENOMEM;
-        finish(x, is_local_failure ? CHECK_NONE : CHECK_CRITICAL, dial_strerror(errno));
+        finish(x, result_of_errno(errno, dial_strerror(errno)));
         return;
     }
     ev_io_start(x->owner->loop, &x->io);

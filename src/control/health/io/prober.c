@@ -20,6 +20,7 @@
 #include "control/health/io/probe_script.h"
 #include "control/health/io/probe_tcp.h"
 #include "control/health/io/probe_udp.h"
+#include "control/health/io/result.h"
 #include "platform/sys/exec_table.h"
 
 struct queued_result { /* a result that is known immediately but must be reported asynchronously */
@@ -51,8 +52,9 @@ static void deliver_results(struct ev_loop *loop, ev_timer *timer, int revents)
     struct prober *p = timer->data;
     while (!list_is_empty(&p->results)) {
         struct queued_result *a = CONTAINER_OF(p->results.next, struct queued_result, link);
+        const struct probe_result result = result_error(a->output);
         list_remove(&a->link);
-        p->done(p->arg, a->probe, CHECK_CRITICAL, a->output);
+        p->done(p->arg, a->probe, &result);
         free(a);
     }
 }

@@ -25,10 +25,9 @@ struct idle_connections;
 struct lookups;
 struct prober;
 
-/* Called once for each started probe; may start other probes. `output` is one line, never NULL, and valid
- * during the call. CHECK_NONE means that this host lacked memory, file descriptors or processes, so the instance's
- * health is unknown. */
-typedef void probe_done_fn(void *arg, uint64_t probe, enum check_status status, const char *output);
+/* Called once for each started probe; may start other probes. `result` is valid during the call, and each of its texts
+ * is one line. */
+typedef void probe_done_fn(void *arg, uint64_t probe, const struct probe_result *result);
 /* Called when a target closes a connection that a probe left open. `endpoint` is that of the probe's job. */
 typedef void probe_closed_fn(void *arg, uint64_t endpoint);
 /* Called before `done` for a probe that costs more than PROBE_COST_PLAIN. */

@@ -8,6 +8,7 @@
 
 #include "base/minmax.h"
 #include "base/text/number.h"
+#include "control/health/io/result.h"
 
 #define BASIC                    "Authorization: Basic "
 #define HEADER_MAX               (2 * CHECK_SPEC_TEXT_MAX) /* allows for Base64 */
@@ -270,23 +271,24 @@ static bool body_matches(const struct probe_request *r)
     return r->body.len > 0 && memmem(r->body.data, r->body.len, match, match_len) != NULL;
 }
 
-enum check_status request_verdict(const struct probe_request *r, long status, char out[CHECK_OUTPUT_MAX])
+struct probe_result request_verdict(const struct probe_request *r, long status, struct result_texts *texts)
 {
-    char expect[CHECK_SPEC_TEXT_MAX], excerpt[CHECK_EXCERPT_MAX + 1];
+    char expect[CHECK_SPEC_TEXT_MAX];
     if (check_option(r->spec, "expect", expect) == 0)
         strcpy(expect, r->spec->is_consul ? "2xx" : "200");
     bool is_expected = check_statuses_contain(expect, (unsigned)status);
     bool is_warning = is_warning_status(r->spec, status, is_expected);
-    int len = snprintf(out, CHECK_OUTPUT_MAX, "HTTP %d", (int)status);
+    int len = snprintf(texts->summary, sizeof(texts->summary), "HTTP %d", (int)status);
     if (!is_warning && is_expected && body_matches(r))
-        return CHECK_PASSING;
-    format_excerpt(r, excerpt);
-    if (!is_warning)
-        len += snprintf(out + len, (size_t)(CHECK_OUTPUT_MAX - len), ", expected %.63s",
-                        is_expected ? "a matching body" : expect);
-    if (excerpt[0] != '\0')
-        snprintf(out + len, (size_t)(CHECK_OUTPUT_MAX - len), ": %s", excerpt);
-    return is_warning ? CHECK_WARNING : CHECK_CRITICAL;
+        return result_passing(texts->summary);
+    format_excerpt(r, texts->excerpt);
+    if (is_warning)
+        return (struct probe_result){.status = CHECK_WARNING, .summary = texts->summary, .detail = texts->excerpt};
+    snprintf(texts->summary + len, sizeof(texts->summary) - (size_t)len, ", expected %.63s",
+             is_expected ? "a matching body" : expect);
+    struct probe_result result = result_error(texts->summary);
+    result.detail = texts->excerpt;
+    return result;
 }
 
 /* ── requests: each function that changes the request returns false if it is out of memory ── */

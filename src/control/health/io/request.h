@@ -35,8 +35,12 @@ bool request_apply(struct probe_request *r, CURL *easy);
 const char *request_location(const struct probe_request *r, CURL *easy, long status);
 /* Advances to the next request. Returns 0, ERR_NOMEM, or ERR_BADARG if the location is not an HTTP or HTTPS URL. */
 int request_redirect(struct probe_request *r, long status, const char *location) MUST_CHECK;
-/* Returns the check status for the final response, whose HTTP status is `status`, and writes the check's output. Unless
- * the check passes, the output includes an excerpt of the body. */
-enum check_status request_verdict(const struct probe_request *r, long status, char out[CHECK_OUTPUT_MAX]);
+/* Storage for the texts of a result. */
+struct result_texts {
+    char summary[CHECK_OUTPUT_MAX], excerpt[CHECK_EXCERPT_MAX + 1];
+};
+/* Judges the final response, whose HTTP status is `status`. Unless the check passes, the result's detail is an excerpt
+ * of the body. */
+struct probe_result request_verdict(const struct probe_request *r, long status, struct result_texts *texts);
 
 #endif

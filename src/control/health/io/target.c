@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/duration.h"
 #include "base/hash.h"
 
 /* Parses an IP address, with IPv4 mapped to IPv6. Returns false for a host name. Like getaddrinfo, accepts short forms
@@ -113,18 +112,10 @@ bool target_needs_lookup(const struct probe_target *t, const char *host)
     return !parse_address(target_address(t, host), &a);
 }
 
-char *target_timeout_text(uint32_t timeout_ms, char out[TARGET_TIMEOUT_MAX])
+void target_annotate(const struct probe_target *t, struct probe_result *result, char buffer[CHECK_OUTPUT_MAX])
 {
-    char duration[DURATION_TEXT_MAX];
-    snprintf(out, TARGET_TIMEOUT_MAX, CHECK_OUTPUT_TIMEOUT "%s", duration_format(timeout_ms, duration));
-    return out;
-}
-
-char *target_output(const struct probe_target *t, const char *output, char out[CHECK_OUTPUT_MAX])
-{
-    if (t->replaces_loopback && host_is_loopback(t->host))
-        snprintf(out, CHECK_OUTPUT_MAX, "%.360s (probed %.64s instead of %.64s)", output, t->instance, t->host);
-    else
-        snprintf(out, CHECK_OUTPUT_MAX, "%s", output);
-    return out;
+    if (!t->replaces_loopback || !host_is_loopback(t->host))
+        return;
+    snprintf(buffer, CHECK_OUTPUT_MAX, "%.360s (probed %.64s instead of %.64s)", result->summary, t->instance, t->host);
+    result->summary = buffer;
 }

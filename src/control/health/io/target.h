@@ -37,11 +37,7 @@ void target_redirected(struct probe_target *t, const char *address);
 const char *target_address(const struct probe_target *t, const char *host);
 /* Returns whether connecting to `host` needs a name lookup. */
 bool target_needs_lookup(const struct probe_target *t, const char *host);
-#define TARGET_TIMEOUT_MAX 64
-/* Writes the output of a probe that timed out, such as "timeout after 2s", and returns `out`. A TCP probe passes its
- * full timeout even after a shorter connect timeout, because each change of the output wakes up blocking queries. */
-char *target_timeout_text(uint32_t timeout_ms, char out[TARGET_TIMEOUT_MAX]);
-/* Copies a probe's output to `out`, adds a note if the check's host was replaced, and returns `out`. */
-char *target_output(const struct probe_target *t, const char *output, char out[CHECK_OUTPUT_MAX]);
+/* If the check's host was replaced, adds a note to the result's summary, which then points to `buffer`. */
+void target_annotate(const struct probe_target *t, struct probe_result *result, char buffer[CHECK_OUTPUT_MAX]);
 
 #endif

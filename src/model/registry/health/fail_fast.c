@@ -37,7 +37,7 @@ bool instance_has_failed_fast(const struct instance *i, uint64_t now_ms, enum fa
         if (!check_has_failed_fast(c, &i->checks->specs[k], now_ms))
             return false;
         has_failed = true;
-        if (check_failure_kind(c->output) == FAILURE_REFUSED)
+        if (c->kind == FAILURE_REFUSED)
             *kind = FAILURE_REFUSED;
     }
     return has_failed || instance_is_overdue(i);

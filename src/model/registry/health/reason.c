@@ -30,9 +30,10 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
     if (worst < 0)
         return out;
     check_label(&checks->specs[worst], label);
-    const char *output = check_output_public(checks->states[worst].output, text);
-    if (output != NULL && output[0] != '\0')
-        (void)snprintf(out, CHECKS_REASON_MAX, "%.80s: %.70s", label, output);
+    const struct check_output *output = &checks->states[worst].output;
+    check_output_public(output->text, output->public_len, text);
+    if (text[0] != '\0')
+        (void)snprintf(out, CHECKS_REASON_MAX, "%.80s: %.70s", label, text);
     else
         (void)snprintf(out, CHECKS_REASON_MAX, "%.80s", label);
     for (char *c = out; *c != '\0'; c++)

@@ -15,11 +15,12 @@
 
 struct check_result instance_probe_result(const struct instance *i, const struct event *ev)
 {
-    struct check_result result = {.status = ev->u.probe.status, .duration_ms = ev->u.probe.duration_ms};
+    const struct probe_result *found = &ev->u.probe.result;
+    struct check_result result = {.status = found->status,
+                                  .kind = found->kind,
+                                  .timeout = found->timeout,
+                                  .duration_ms = ev->u.probe.duration_ms};
     if (result.status == CHECK_CRITICAL) {
-        const char *previous_output = i->checks->states[ev->u.probe.check].output;
-        result.kind = check_failure_kind(ev->u.probe.output);
-        result.is_reachable_again = check_is_reachable_again(previous_output, ev->u.probe.output);
         bool can_spare = i->checks->specs[ev->u.probe.check].has_tag || instance_may_fail_fast(i, result.kind);
         bool is_own_fault = ev->u.probe.is_cut_off && result.kind == FAILURE_TIMEOUT;
         result.may_fail_fast = can_spare && !is_own_fault;
@@ -37,14 +38,15 @@ static bool is_same_output(const char *a, const char *b)
 
 /* Applies a result to check `i`, which takes ownership of `output`. A new status or output counts in the service's
  * check_changes. */
-static void apply_result(struct entry *e, size_t i, const struct check_result *result, char *output, uint64_t now_ms)
+static void apply_result(struct entry *e, size_t i, const struct check_result *result, struct check_output output,
+                         uint64_t now_ms)
 {
     struct check_state *c = &e->pub.checks->states[i];
     bool has_new_status = check_step(c, &e->pub.checks->specs[i], result, now_ms);
-    bool has_new_output = !is_same_output(c->output, output);
+    bool has_new_output = !is_same_output(c->output.text, output.text);
     if (has_new_status || has_new_output)
         e->pub.service->check_changes++;
-    free(c->output);
+    free(c->output.text);
     c->output = output;
 }
 
@@ -62,16 +64,16 @@ struct entry *probe_find_entry(const struct registry *r, const struct event *ev)
     return e;
 }
 
-void probe_apply(struct entry *e, const struct event *ev, char *output, uint64_t now_ms)
+void probe_apply(struct entry *e, const struct event *ev, struct check_output output, uint64_t now_ms)
 {
     const struct check_result result = instance_probe_result(&e->pub, ev);
     apply_result(e, ev->u.probe.check, &result, output, now_ms);
     struct check_state *c = &e->pub.checks->states[ev->u.probe.check];
-    if (ev->u.probe.status == CHECK_CRITICAL || ev->u.probe.is_unconfirmed) /* The flag lasts through a recovery. */
+    if (result.status == CHECK_CRITICAL || ev->u.probe.is_unconfirmed) /* The flag lasts through a recovery. */
         c->is_unconfirmed = ev->u.probe.is_unconfirmed;
-    if (ev->u.probe.status != CHECK_CRITICAL)
+    if (result.status != CHECK_CRITICAL)
         c->is_refuted = ev->u.probe.is_unconfirmed;
-    if (ev->u.probe.status != CHECK_CRITICAL && !c->is_refuted)
+    if (result.status != CHECK_CRITICAL && !c->is_refuted)
         c->has_succeeded = true;
 }
 
@@ -169,24 +171,25 @@ static int copy_notes(const char *note, size_t n, char ***out)
     return 0;
 }
 
-/* Sets the status and the output of the selected TTL checks. A REPORT restarts their countdown, and an expiry stops it.
- * ERR_NOMEM changes nothing. */
-static int update_ttl_checks(struct entry *e, struct ttl_selection s, enum check_status status, const char *note,
+/* Applies a report to the selected TTL checks. A REPORT restarts their countdown, and an expiry stops it. ERR_NOMEM
+ * changes nothing. */
+static int update_ttl_checks(struct entry *e, struct ttl_selection s, const struct check_report *report,
                              uint64_t now_ms)
 {
     char **notes = NULL;
     size_t n = count_selected(e, s);
     if (n == 0)
         return 0;
-    int rc = copy_notes(note, n, &notes);
+    int rc = copy_notes(report->note, n, &notes);
     if (rc != 0)
         return rc;
-    const struct check_result result = {.status = status, .is_immediate = true};
+    const struct check_result result = {.status = report->status, .kind = report->failure, .is_immediate = true};
     bool has_reported = s.until_ms == UINT64_MAX;
     for (size_t i = 0, at = 0; i < instance_n_checks(&e->pub); i++) {
         if (!is_selected(e, i, s))
             continue;
-        apply_result(e, i, &result, notes[at++], now_ms);
+        const struct check_output output = {.text = notes[at++], .public_len = report->public_len};
+        apply_result(e, i, &result, output, now_ms);
         if (has_reported)
             e->pub.checks->states[i].expiry_ms = now_ms + e->pub.checks->specs[i].interval_ms;
         else
@@ -199,7 +202,8 @@ static int update_ttl_checks(struct entry *e, struct ttl_selection s, enum check
 int checks_expire(struct entry *e, uint64_t now_ms)
 {
     const struct ttl_selection due = {.end = SIZE_MAX, .until_ms = now_ms};
-    return update_ttl_checks(e, due, CHECK_CRITICAL, "no heartbeat within the check's TTL", now_ms);
+    const struct check_report expiry = {.status = CHECK_CRITICAL, .note = "no heartbeat within the check's TTL"};
+    return update_ttl_checks(e, due, &expiry, now_ms);
 }
 
 int report_validate(const struct op *op, struct err *x)
@@ -208,15 +212,15 @@ int report_validate(const struct op *op, struct err *x)
     if (!entry_is_registered(e))
         return err_set(x, ERR_NOLEASE, "no instance \"%s\" of service \"%s\"; register again", e->folded,
                        e->pub.service->name);
-    const struct ttl_selection reported = select_reported(e, op->check);
+    const struct ttl_selection reported = select_reported(e, op->report.check);
     if (count_selected(e, reported) > 0)
         return 0;
     const char *id = e->pub.spec->id;
-    if (op->check != NULL)
+    if (op->report.check != NULL)
         return err_set(
             x, ERR_BADARG,
             "instance \"%s\" has no ttl check \"%.64s\"; give its CheckID, its tag or its position, counted from 1", id,
-            op->check);
+            op->report.check);
     if (reported.skips_tags)
         return err_set(x, ERR_BADARG, "instance \"%s\" has several ttl checks with a tag; select one by its tag", id);
     return err_set(x, ERR_BADARG, "instance \"%s\" has no ttl check to report to; register it with CHECK \"ttl 15s\"",
@@ -226,27 +230,27 @@ int report_validate(const struct op *op, struct err *x)
 bool report_is_recovery(const struct op *op)
 {
     const struct entry *e = op->entry;
-    const struct ttl_selection reported = select_reported(e, op->check);
+    const struct ttl_selection reported = select_reported(e, op->report.check);
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++)
-        if (is_selected(e, i, reported) && op->status < e->pub.checks->states[i].status)
+        if (is_selected(e, i, reported) && op->report.status < e->pub.checks->states[i].status)
             return true;
     return false;
 }
 
 int report_apply(const struct op *op, uint64_t now_ms)
 {
-    return update_ttl_checks(op->entry, select_reported(op->entry, op->check), op->status, op->note, now_ms);
+    return update_ttl_checks(op->entry, select_reported(op->entry, op->report.check), &op->report, now_ms);
 }
 
 int report_apply_with_tags(struct registry *r, struct op *op, uint64_t now_ms)
 {
-    const struct ttl_selection reported = select_reported(op->entry, op->check);
+    const struct ttl_selection reported = select_reported(op->entry, op->report.check);
     const struct instance *i = &op->entry->pub;
     char tags[CHECK_TAGS_SIZE] = "";
     for (size_t k = 0; k < instance_n_checks(i); k++) {
         enum check_status status = i->checks->states[k].status;
         if (is_selected(op->entry, k, reported))
-            status = op->status;
+            status = op->report.status;
         if (status == CHECK_PASSING)
             check_tags_add(tags, i->spec, &i->checks->specs[k]);
     }

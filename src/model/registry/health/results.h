@@ -7,8 +7,8 @@
 /* Returns the entry that an EVENT_PROBE_RESULT is for, or NULL if the result is outdated. */
 struct entry *probe_find_entry(const struct registry *r, const struct event *ev);
 /* Applies an EVENT_PROBE_RESULT to its check, and records whether a failure still awaits another node's confirmation.
- * Takes ownership of `output`, which may be NULL. The instance's state does not change yet. */
-void probe_apply(struct entry *e, const struct event *ev, char *output, uint64_t now_ms);
+ * Takes ownership of `output`. The instance's state does not change yet. */
+void probe_apply(struct entry *e, const struct event *ev, struct check_output output, uint64_t now_ms);
 
 /* Marks TTL checks as critical if their report is overdue. On ERR_NOMEM nothing changes. */
 int checks_expire(struct entry *e, uint64_t now_ms) MUST_CHECK;

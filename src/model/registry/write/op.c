@@ -48,6 +48,7 @@ void op_clear(struct registry *r, struct op *op)
     binding_free(r, op->binding);
     op->spec = op->base = NULL;
     op->note = op->check = NULL;
+    op->report.note = op->report.check = NULL;
     op->binding = NULL;
     op->request = op->hold_ms = 0;
     op->has_crashed = false;
@@ -151,11 +152,9 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
     to->reason = (uint8_t)removal_kind(op);
     to->is_deregistration = op->cause == OP_DEREGISTER;
     to->has_passed = keeps_history && (i->has_passed || instance_state_is_served(op->state));
-    to->status = (uint8_t)op->status;
     if (op->actor[0] != '\0')
         to->actor = op->actor;
-    to->note = op->note;
-    to->check = op->check;
+    to->report = op->report;
     to->has_lost_address = instance_has_lost_address(i, to->spec);
     to->prefers_takeover = op->kind == STORE_PROXY && is_timed_renewal(op);
     if (op->kind == STORE_STATE && (op->state == STATE_CRITICAL || op->state == STATE_HELD))

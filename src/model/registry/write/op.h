@@ -61,9 +61,8 @@ struct op {
     uint64_t hold_ms;               /* For DEREGISTER: how long to block re-registration of the ID. */
     bool has_crashed;               /* For DEREGISTER: the removal is a failure. */
     uint8_t requested_drain;        /* For DRAIN: the one to start, or 0 for OFF. For DEREGISTER: one to require. */
-    enum check_status status;       /* For REPORT: the reported status. */
-    char *note;                     /* For REPORT: the sanitized note. Owned. */
-    char *check;                    /* For REPORT: see struct event. Owned. */
+    struct check_report report;     /* For REPORT. Its strings are the next two. */
+    char *note, *check;             /* Owned. The note is sanitized. */
 
     /* The remaining members are used only in a cluster. */
     uint64_t since_ms;         /* Submission time on the lease clock. */

@@ -261,18 +261,18 @@ int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
 {
     struct entry *e = probe_find_entry(r, ev);
     struct op *op = NULL;
-    char *output;
+    struct check_output output;
     if (e == NULL)
         return 0;
     int rc = effects_reserve(out, 2 * START_EFFECTS, 0);
     if (rc == 0)
-        rc = check_output_copy(ev->u.probe.output, &output);
+        rc = check_output_of_probe(&ev->u.probe.result, &output);
     if (rc != 0)
         return rc;
     if (e->pending == NULL)
         rc = op_new(OP_STATE, e, NULL, &op);
     if (rc != 0) {
-        free(output);
+        free(output.text);
         return rc;
     }
     probe_apply(e, ev, output, now_ms);

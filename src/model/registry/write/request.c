@@ -47,13 +47,16 @@ static int copy_arguments(struct op *op, const struct event *ev)
         op->requested_drain = ev->u.drain.is_stopping ? DRAIN_STOPPING : DRAIN_PLAIN;
     if (ev->type != EVENT_REPORT)
         return 0;
-    op->status = ev->u.report.status;
     if (ev->u.report.check != NULL) {
         op->check = strndup(ev->u.report.check, CHECK_ID_SIZE);
         if (op->check == NULL)
             return ERR_NOMEM;
     }
-    return check_output_copy(ev->u.report.note, &op->note);
+    int rc = check_output_copy(ev->u.report.note, &op->note);
+    op->report = ev->u.report;
+    op->report.note = op->note;
+    op->report.check = op->check;
+    return rc;
 }
 
 int request_submit(struct registry *r, const struct event *ev, enum op_cause cause, struct entry *e, uint64_t now_ms,

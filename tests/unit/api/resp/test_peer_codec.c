@@ -131,8 +131,9 @@ static void replies_carry_request_number(void **state)
     struct proxy_reply a = send_request(7, &(struct proxy_request){.service = "web", .id = "a"});
     assert_int_equal(a.error.code, 0);
     assert_int_equal(a.lease_ms, 20000);
-    a = send_request(PROXY_NUMBER_MAX, &(struct proxy_request){
-                                           .service = "web", .id = "a", .status = CHECK_WARNING, .note = "4 \"ms\"\n"});
+    a = send_request(PROXY_NUMBER_MAX,
+                     &(struct proxy_request){
+                         .service = "web", .id = "a", .report = {.status = CHECK_WARNING, .note = "4 \"ms\"\n"}});
     assert_int_equal(a.error.code, 0);
     assert_int_equal(registry_instance(registry_service(f.registry, "web"), "a")->state, STATE_WARNING);
     a = send_request(0, &(struct proxy_request){.service = "web", .id = "none"});

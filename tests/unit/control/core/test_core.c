@@ -242,8 +242,7 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
     return 0;
 }
 
-bool health_done(struct health *h, uint64_t probe, enum check_status status, const char *output, uint64_t now_ms,
-                 struct event *ev)
+bool health_done(struct health *h, uint64_t probe, const struct probe_result *result, uint64_t now_ms, struct event *ev)
 {
     *ev = (struct event){.type = EVENT_RENEW, .request = 99};
     return probe != 0;
@@ -521,9 +520,9 @@ static void health_scheduler_resyncs_after_out_of_memory(void **state)
 
 static void obsolete_probe_result_is_dropped(void **state)
 {
-    core_probe_done(w.core, 0, CHECK_PASSING, NULL, &now);
+    core_probe_done(w.core, 0, &(struct probe_result){.status = CHECK_PASSING, .summary = ""}, &now);
     expect("");
-    core_probe_done(w.core, 1, CHECK_PASSING, NULL, &now);
+    core_probe_done(w.core, 1, &(struct probe_result){.status = CHECK_PASSING, .summary = ""}, &now);
     core_tick(w.core, &now);
     expect("mark-lease flush reply(99,ok) ");
 }

@@ -64,7 +64,8 @@ static void on_probe(void *arg, const struct probe_job *job)
 {
     struct plane_fixture *p = arg;
     struct loop_time t = plane_time(p);
-    core_probe_done(p->core, job->probe, CHECK_NONE, "", &t); /* Simulate a probe that could not be started. */
+    const struct probe_result not_started = {.status = CHECK_NONE, .summary = ""};
+    core_probe_done(p->core, job->probe, &not_started, &t);
 }
 
 static void on_changed(void *arg)

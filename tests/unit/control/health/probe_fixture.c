@@ -9,20 +9,25 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/text/ascii.h"
 #include "control/health/guard.h"
 
 #define WAIT_TIMEOUT_S 30.0
 #define ENDPOINT       77
 
-static void on_done(void *arg, uint64_t probe, enum check_status status, const char *output)
+static void on_done(void *arg, uint64_t probe, const struct probe_result *result)
 {
     struct probe_fixture *f = arg;
     assert_false(f->is_starting);
     assert_true(f->n < FIXTURE_RESULTS_MAX);
     struct fixture_result *r = &f->results[f->n++];
     r->probe = probe;
-    r->status = status;
-    snprintf(r->output, sizeof(r->output), "%s", output);
+    r->status = result->status;
+    r->kind = result->kind;
+    r->timeout = result->timeout;
+    bool has_detail = result->detail != NULL && result->detail[0] != '\0';
+    snprintf(r->output, sizeof(r->output), "%s%s%s", result->summary, has_detail ? ": " : "",
+             has_detail ? result->detail : "");
     if (f->n == f->n_expected)
         ev_break(f->loop, EVBREAK_ALL);
 }
@@ -132,11 +137,27 @@ const struct fixture_result *fixture_probe(struct probe_fixture *f, struct check
     return r;
 }
 
+static enum failure_kind expected_kind(enum check_status status, const char *output)
+{
+    if (status != CHECK_CRITICAL)
+        return FAILURE_NONE;
+    if (strcmp(output, "connection refused") == 0)
+        return FAILURE_REFUSED;
+    if (ascii_has_prefix(output, "timeout ") || ascii_has_prefix(output, "cannot resolve "))
+        return FAILURE_TIMEOUT;
+    return FAILURE_ERROR;
+}
+
 void fixture_expect(struct probe_fixture *f, struct check_spec spec, enum check_status status, const char *output)
 {
     const struct fixture_result *r = fixture_probe(f, spec);
     assert_string_equal(r->output, output);
     assert_int_equal(r->status, status);
+    assert_int_equal(r->kind, expected_kind(status, output));
+    if (strcmp(output, "timeout while connecting") == 0)
+        assert_int_equal(r->timeout, TIMEOUT_CONNECT);
+    else if (ascii_has_prefix(output, "timeout after ") && spec.type != CHECK_TCP)
+        assert_int_equal(r->timeout, TIMEOUT_RESPONSE);
 }
 
 unsigned fixture_open_fds(void)

@@ -17,7 +17,9 @@ struct probe_fixture {
     struct fixture_result {
         uint64_t probe;
         enum check_status status;
-        char output[CHECK_OUTPUT_MAX];
+        enum failure_kind kind;
+        enum timeout_phase timeout;
+        char output[CHECK_OUTPUT_MAX]; /* The summary and the detail. */
     } results[FIXTURE_RESULTS_MAX];
     /* The target instance and the checks that probe jobs point to. There is one target at a time. */
     struct instance_spec *spec; /* Owned by the fixture; its optional fields are in the next member. */
@@ -37,7 +39,7 @@ void fixture_wait(struct probe_fixture *f, unsigned n);
 void fixture_wait_closed(struct probe_fixture *f);
 /* Runs one probe to completion and returns its result. */
 const struct fixture_result *fixture_probe(struct probe_fixture *f, struct check_spec spec);
-/* Runs one probe and asserts its status and output. */
+/* Runs one probe and asserts its status and output, and the kind of failure that goes with that output. */
 void fixture_expect(struct probe_fixture *f, struct check_spec spec, enum check_status status, const char *output);
 /* Returns the number of file descriptors that this process has open. */
 unsigned fixture_open_fds(void);

@@ -10,6 +10,7 @@
 #include "base/must.h"
 #include "control/health/scheduler.h"
 #include "tests/lib/c/heap.h"
+#include "tests/lib/c/sample_result.h"
 
 #define BATCH 64
 
@@ -138,10 +139,16 @@ static uint64_t must_start(void)
     return job->probe;
 }
 
+static bool end_probe(uint64_t probe, enum check_status status, const char *summary, struct event *ev)
+{
+    const struct probe_result result = sample_result(status, summary);
+    return health_done(f.health, probe, &result, f.now_ms, ev);
+}
+
 static bool done(uint64_t probe)
 {
     struct event ev;
-    return health_done(f.health, probe, CHECK_PASSING, "fine", f.now_ms, &ev);
+    return end_probe(probe, CHECK_PASSING, "fine", &ev);
 }
 
 /* Advances time until a probe is due and returns the elapsed milliseconds, accurate to one timing wheel tick. Fails the
@@ -186,13 +193,13 @@ static void result_becomes_an_event(void **state)
     put_at("a", "10.0.0.1", (const char *const[]){"ttl 30s", "tcp:// interval=10s"}, 2);
     uint64_t probe = must_start();
     struct event ev;
-    assert_true(health_done(f.health, probe, CHECK_WARNING, "so so", f.now_ms, &ev));
+    assert_true(end_probe(probe, CHECK_WARNING, "so so", &ev));
     assert_int_equal(ev.type, EVENT_PROBE_RESULT);
     assert_string_equal(ev.service, "web");
     assert_string_equal(ev.id, "a");
     assert_int_equal(ev.u.probe.check, 1);
-    assert_int_equal(ev.u.probe.status, CHECK_WARNING);
-    assert_string_equal(ev.u.probe.output, "so so");
+    assert_int_equal(ev.u.probe.result.status, CHECK_WARNING);
+    assert_string_equal(ev.u.probe.result.summary, "so so");
     struct instance *i = registry_instance(registry_service(f.registry, "web"), "a");
     assert_int_equal(ev.u.probe.epoch, i->checks->epoch);
     feed(&ev);
@@ -433,7 +440,7 @@ static void unstarted_probe_produces_no_event(void **state)
     put("a", "tcp:// interval=10s");
     uint64_t probe = must_start();
     struct event ev;
-    assert_false(health_done(f.health, probe, CHECK_NONE, "too many open files", f.now_ms, &ev));
+    assert_false(end_probe(probe, CHECK_NONE, "too many open files", &ev));
     assert_in_range(wait_due(20000, &probe), 9000, 11000 + WHEEL_TICK_MS);
     struct health_counts counts;
     health_counts(f.health, &counts);
@@ -725,7 +732,7 @@ static void closed_connection_hastens_the_checks_of_its_endpoint(void **state)
 static void finish(uint64_t probe, enum check_status status)
 {
     struct event ev;
-    assert_true(health_done(f.health, probe, status, "HTTP 503", f.now_ms, &ev));
+    assert_true(end_probe(probe, status, "HTTP 503", &ev));
     feed(&ev);
 }
 

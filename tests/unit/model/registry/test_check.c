@@ -64,13 +64,54 @@ static void test_counter_saturates(void **state)
     assert_string_equal(check_status_name(c.status), "passing");
 }
 
+/* Returns whether the second of two timeouts restarts the time that failures must last. */
+static bool restarts_failure(enum timeout_phase first, enum timeout_phase second)
+{
+    const struct check_spec spec = {.rise = 1, .fall = 3, .is_adaptive = true};
+    struct check_state c = {.status = CHECK_PASSING};
+    struct check_result result = {.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .timeout = first};
+    (void)check_step(&c, &spec, &result, 1000);
+    result.timeout = second;
+    (void)check_step(&c, &spec, &result, 2000);
+    return c.failing_since_ms == 2000;
+}
+
 static void test_only_a_connection_shows_reachability(void **state)
 {
-    assert_true(check_is_reachable_again("timeout while connecting", "timeout after 2s"));
-    assert_false(check_is_reachable_again("timeout while connecting", "no route to host"));
-    assert_false(check_is_reachable_again("timeout while connecting", "timeout while connecting"));
-    assert_false(check_is_reachable_again("timeout after 2s", "timeout after 2s"));
-    assert_false(check_is_reachable_again(NULL, "timeout after 2s"));
+    assert_true(restarts_failure(TIMEOUT_CONNECT, TIMEOUT_RESPONSE));
+    assert_false(restarts_failure(TIMEOUT_CONNECT, TIMEOUT_NONE));
+    assert_false(restarts_failure(TIMEOUT_CONNECT, TIMEOUT_CONNECT));
+    assert_false(restarts_failure(TIMEOUT_RESPONSE, TIMEOUT_RESPONSE));
+    assert_false(restarts_failure(TIMEOUT_NONE, TIMEOUT_RESPONSE));
+}
+
+static void test_detail_is_private_whatever_the_summary_says(void **state)
+{
+    char shown[CHECK_OUTPUT_MAX];
+    struct check_output output;
+    struct probe_result result = {.status = CHECK_CRITICAL, .summary = "status: 503", .detail = "secret\x1b"};
+    assert_int_equal(check_output_of_probe(&result, &output), 0);
+    assert_string_equal(output.text, "status: 503: secret?");
+    assert_string_equal(check_output_public(output.text, output.public_len, shown), "status: 503");
+    free(output.text);
+
+    result = (struct probe_result){.status = CHECK_CRITICAL, .summary = "HTTP error: broken", .detail = ""};
+    assert_int_equal(check_output_of_probe(&result, &output), 0);
+    assert_string_equal(output.text, "HTTP error: broken");
+    assert_string_equal(check_output_public(output.text, output.public_len, shown), "HTTP error: broken");
+    free(output.text);
+}
+
+static void test_public_part_of_a_note(void **state)
+{
+    char shown[CHECK_OUTPUT_MAX];
+    assert_string_equal(check_output_public(NULL, 0, shown), "");
+    assert_string_equal(check_output_public("short", 100, shown), "short");
+    assert_string_equal(check_output_public("a\xc3\xa4", 2, shown), "a?");
+    assert_string_equal(check_output_public("HTTP 503: secret", 0, shown), "HTTP 503");
+    assert_string_equal(check_output_public("gRPC status 14: secret", 0, shown), "gRPC status 14");
+    assert_string_equal(check_output_public("HTTP 503", 0, shown), "HTTP 503");
+    assert_string_equal(check_output_public("exit 2: db is down", 0, shown), "exit 2: db is down");
 }
 
 static void expect_output(const char *in, const char *expected)
@@ -139,6 +180,8 @@ int main(void)
         cmocka_unit_test(test_rise_and_fall),
         cmocka_unit_test(test_counter_saturates),
         cmocka_unit_test(test_only_a_connection_shows_reachability),
+        cmocka_unit_test(test_detail_is_private_whatever_the_summary_says),
+        cmocka_unit_test(test_public_part_of_a_note),
         cmocka_unit_test(test_output_is_sanitized),
         cmocka_unit_test(test_output_is_truncated),
         cmocka_unit_test(test_allocation_failure),
