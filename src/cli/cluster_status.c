@@ -12,8 +12,8 @@
 #include "client/cmdline/screen.h"
 #include "cluster/cluster.h"
 
-#define MEGABYTE (1024 * 1024)
-#define LAST_KEY "failing" /* Its value extends to the end of the item and may contain commas. */
+#define MEGABYTE           (1024 * 1024)
+#define INTEGER_DIGITS_MAX 17
 
 /* ── reading ── */
 
@@ -85,42 +85,10 @@ bool cluster_summary_add(struct cluster_summary *f, const char *name, const char
 
 void cluster_summary_parse(struct cluster_summary *f, char *text)
 {
-    char *rest = NULL;
-    for (char *line = strtok_r(text, "\r\n", &rest); line != NULL; line = strtok_r(NULL, "\r\n", &rest)) {
-        char *colon = strchr(line, ':');
-        if (colon == NULL)
-            continue;
-        *colon = '\0';
-        (void)cluster_summary_add(f, line, colon + 1);
-    }
-}
-
-/* Returns the field of an item that follows `field`, or NULL. */
-static const char *next_field(const char *field)
-{
-    const char *comma = strchr(field, ',');
-    return comma != NULL ? comma + 1 : NULL;
-}
-
-char *info_item_text(const char *item, const char *key, char out[INFO_ITEM_TEXT_MAX])
-{
-    size_t key_len = strlen(key);
-    for (const char *field = item; field != NULL; field = next_field(field)) {
-        if (strncmp(field, key, key_len) != 0 || field[key_len] != '=')
-            continue;
-        const char *value = field + key_len + 1;
-        size_t len = strcmp(key, LAST_KEY) == 0 ? strlen(value) : strcspn(value, ",");
-        snprintf(out, INFO_ITEM_TEXT_MAX, "%.*s", (int)len, value);
-        return out;
-    }
-    out[0] = '\0';
-    return out;
-}
-
-long long info_item_number(const char *item, const char *key)
-{
-    char text[INFO_ITEM_TEXT_MAX];
-    return (long long)number_at_start(info_item_text(item, key, text));
+    struct info_line line;
+    while (server_info_next(&text, &line))
+        if (line.value != NULL)
+            (void)cluster_summary_add(f, line.name, line.value);
 }
 
 /* ── warnings ── */
@@ -300,29 +268,30 @@ void cluster_summary_write(const struct cluster_summary *f, const struct reply *
 
 /* ── JSON output ── */
 
-/* Returns true for 1 to 17 digits, which always fit into a long long. */
-static bool is_number(const char *text)
+/* INFO has no types. Digits count as a number, unless it would be too large or lose a leading zero. */
+static bool is_integer(const char *value)
 {
-    size_t len = strlen(text);
-    return len > 0 && len < 18 && strspn(text, "0123456789") == len;
+    size_t len = strlen(value);
+    if (len == 0 || len > INTEGER_DIGITS_MAX || strspn(value, "0123456789") != len)
+        return false;
+    return len == 1 || value[0] != '0';
 }
 
-/* Writes the fields of an etcd member. INFO has no types, so a value of digits counts as a number. */
+void json_info_field(struct json *j, const char *name, const char *value)
+{
+    json_name(j, name);
+    if (is_integer(value))
+        json_int(j, NULL, (long long)number_at_start(value));
+    else
+        json_text(j, NULL, value);
+}
+
 static void json_member(struct json *j, const char *item)
 {
     char key[INFO_ITEM_TEXT_MAX], value[INFO_ITEM_TEXT_MAX];
     json_open(j, NULL, '{');
-    for (const char *field = item; field != NULL && *field != '\0'; field = next_field(field)) {
-        snprintf(key, sizeof(key), "%.*s", (int)strcspn(field, "="), field);
-        info_item_text(field, key, value);
-        json_name(j, key);
-        if (is_number(value))
-            json_int(j, NULL, (long long)number_at_start(value));
-        else
-            json_text(j, NULL, value);
-        if (strcmp(key, LAST_KEY) == 0)
-            break;
-    }
+    while (info_item_next(&item, key, value))
+        json_info_field(j, key, value);
     json_close(j, '}');
 }
 

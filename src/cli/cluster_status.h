@@ -1,5 +1,5 @@
 /* Displays the state of a cluster: its nodes, from the reply to NODES, and its etcd members with warnings, from INFO
- * cluster. An item is the list of key=value pairs in an INFO line such as "member0:endpoint=...,version=...". */
+ * cluster. */
 #ifndef CLI_CLUSTER_STATUS_H
 #define CLI_CLUSTER_STATUS_H
 
@@ -8,8 +8,7 @@
 
 #include "base/json.h"
 #include "client/reply.h"
-
-#define INFO_ITEM_TEXT_MAX 256
+#include "client/server_info.h"
 
 struct info_item_list {
     char **items; /* owned strings such as "name=a,address=...,instances=12" */
@@ -33,16 +32,12 @@ bool cluster_summary_add(struct cluster_summary *f, const char *name, const char
 /* Passes each "name:value" line of an INFO reply to cluster_summary_add. Modifies `text`. */
 void cluster_summary_parse(struct cluster_summary *f, char *text);
 
-/* Copies the value of `key` in an item ("key=value,key=value") to `out`, or "" if it is absent, and returns `out`. The
- * value of `failing`, which is the last key, may contain commas. */
-char *info_item_text(const char *item, const char *key, char out[INFO_ITEM_TEXT_MAX]);
-/* Returns the value of `key` in an item ("key=value,key=value") as a number, or 0 if it is absent or not numeric. */
-long long info_item_number(const char *item, const char *key);
-
 /* Calls `callback` for each etcd condition that needs an operator's attention. */
 void cluster_summary_warn(const struct cluster_summary *f, void (*callback)(void *arg, const char *text), void *arg);
 /* Appends the node and member tables, followed by any warnings. `nodes` is the reply to NODES. */
 void cluster_summary_write(const struct cluster_summary *f, const struct reply *nodes, struct buf *out);
+/* Writes a field of INFO as a member of an open object, as a number if it looks like one. */
+void json_info_field(struct json *j, const char *name, const char *value);
 /* Writes the JSON arrays "nodes", "members" and "warnings" into an open object. */
 void cluster_summary_json(const struct cluster_summary *f, const struct reply *nodes, struct json *j);
 

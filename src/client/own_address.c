@@ -41,16 +41,16 @@ static bool may_listen_on(const struct own_address *a, const char *address)
  * connection's own address. */
 static void adopt_default(struct own_address *a, const char *info, const char *local)
 {
-    char address[ADDRESS_TEXT_MAX], configured[sizeof("1")];
+    char address[ADDRESS_TEXT_MAX];
     server_info_field(info, "local_client_address", address, sizeof(address));
-    server_info_field(info, "default_address_configured", configured, sizeof(configured));
+    bool is_configured = server_info_number(info, "default_address_configured") == 1;
     if (host_is_loopback(address) && !host_is_loopback(local))
         snprintf(address, sizeof(address), "%s", local); /* The server has found no uplink, but the user has. */
     if (address[0] == '\0' || strcmp(address, a->text) == 0)
         return;
     if (!is_on_this_host(address)) {
         /* A configured address may be translated (NAT). Otherwise the server is behind a forwarded port. */
-        if (strcmp(configured, "1") == 0)
+        if (is_configured)
             strcpy(a->text, address);
         return;
     }

@@ -1,16 +1,12 @@
 /* rollcall status: prints the server's INFO as aligned text or JSON. For a cluster, adds node and etcd tables. */
 #include <ctype.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/buf.h"
-#include "base/text/number.h"
 #include "cli/cluster_status.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
-
-#define INTEGER_DIGITS_MAX 17
 
 struct status_printer {
     const struct cli *cli;
@@ -22,39 +18,21 @@ struct status_printer {
     struct json json; /* JSON writer that appends to `out` */
 };
 
-/* INFO has no types. Digits count as a number, unless it would be too large or lose a leading zero. */
-static bool is_integer(const char *text)
+/* Adds a field to the section's table or JSON object. The node and member lists of the Cluster section go to p->cluster
+ * instead. */
+static void write_field(struct status_printer *p, const char *name, const char *value)
 {
-    size_t len = strlen(text);
-    if (len == 0 || len > INTEGER_DIGITS_MAX || strspn(text, "0123456789") != len)
-        return false;
-    return len == 1 || text[0] != '0';
-}
-
-/* Adds one "name:value" line of INFO to the section's table or JSON object. The node and member lists of the Cluster
- * section go to p->cluster instead. Ignores a line without a colon. Modifies `line`. */
-static void write_line(struct status_printer *p, char *line)
-{
-    char *colon = strchr(line, ':');
-    if (colon == NULL)
-        return;
-    *colon = '\0';
-    const char *value = colon + 1;
     if (p->is_in_cluster) {
-        bool is_in_summary = cluster_summary_add(&p->cluster, line, value);
+        bool is_in_summary = cluster_summary_add(&p->cluster, name, value);
         if (is_in_summary)
             return;
     }
-    if (!p->cli->is_json) {
-        screen_cell(&p->table, line);
+    if (p->cli->is_json) {
+        json_info_field(&p->json, name, value);
+    } else {
+        screen_cell(&p->table, name);
         screen_cell(&p->table, value);
-        return;
     }
-    json_name(&p->json, line);
-    if (is_integer(value))
-        json_int(&p->json, NULL, (long long)number_at_start(value));
-    else
-        json_text(&p->json, NULL, value);
 }
 
 /* Fetches NODES from the server, and writes the nodes, the etcd members and any warnings as text or JSON. */
@@ -131,18 +109,18 @@ static void write_connection(struct status_printer *p)
 static void write_info(const struct cli *cli, char *text, bool has_all_sections, struct buf *out)
 {
     struct status_printer p = {.cli = cli, .out = out};
-    char *rest = NULL;
+    struct info_line line;
     screen_table_init(&p.table, 2, false);
     cluster_summary_init(&p.cluster);
     if (cli->is_json)
         p.json = json_line(out);
     if (has_all_sections)
         write_connection(&p);
-    for (char *line = strtok_r(text, "\r\n", &rest); line != NULL; line = strtok_r(NULL, "\r\n", &rest))
-        if (line[0] == '#')
-            begin_section(&p, line + 1 + strspn(line + 1, " "));
+    while (server_info_next(&text, &line))
+        if (line.value == NULL)
+            begin_section(&p, line.name);
         else
-            write_line(&p, line);
+            write_field(&p, line.name, line.value);
     end_section(&p);
     if (cli->is_json)
         json_line_end(&p.json);

@@ -8,7 +8,6 @@
 
 #include "base/text/number.h"
 #include "cli/doctor/engines.h"
-#include "client/server_info.h"
 
 #define RESTART_CONTAINERS "# Containers that are already running need a restart.\n"
 

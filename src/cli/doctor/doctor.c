@@ -21,7 +21,6 @@
 #include "cli/doctor/snippet.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
-#include "client/server_info.h"
 
 #define TEXT_MAX    1024
 #define STATE_WIDTH 8
@@ -54,7 +53,7 @@ void doctor_advise(struct doctor *d, const char *snippet)
  * default. */
 static bool is_dev(struct doctor *d)
 {
-    return strstr(buf_cstr(&d->info), "\ndev:1\r\n") != NULL;
+    return server_info_number(buf_cstr(&d->info), "dev") == 1;
 }
 
 void doctor_config_path(struct doctor *d, char out[PATH_MAX])
@@ -67,7 +66,8 @@ void doctor_config_path(struct doctor *d, char out[PATH_MAX])
 void doctor_advise_config(struct doctor *d, const char *action)
 {
     char path[PATH_MAX];
-    bool has_no_file = strstr(buf_cstr(&d->info), "\nconfig_file:\r\n") != NULL; /* a new file requires a restart */
+    bool is_reported = server_info_field(buf_cstr(&d->info), "config_file", path, sizeof(path));
+    bool has_no_file = is_reported && path[0] == '\0'; /* a new file requires a restart */
     doctor_config_path(d, path);
     buf_printf(&d->advice, "# File: %s\n# Then: ", path);
     if (is_dev(d))
@@ -303,14 +303,22 @@ bool doctor_is_rollcalld(const struct doctor *d, const char *address)
     return strncmp(program, "rollcall", strlen("rollcall")) == 0;
 }
 
+bool doctor_upstream(struct doctor *d, unsigned index, char address[INFO_ITEM_TEXT_MAX], char host[CLIENT_ADDRESS_MAX],
+                     char port[DOCTOR_PORT_MAX])
+{
+    char item[DOCTOR_LISTEN_MAX];
+    server_info_row(buf_cstr(&d->info), "upstream_", index, item, sizeof(item));
+    info_item_text(item, "address", address);
+    return doctor_split_address(address, host, port);
+}
+
 bool doctor_has_upstream(struct doctor *d, const char *host, const char *port)
 {
-    char field[DOCTOR_NAME_MAX];
-    if (strchr(host, ':') != NULL)
-        snprintf(field, sizeof(field), "address=[%s]:%s,", host, port);
-    else
-        snprintf(field, sizeof(field), "address=%s:%s,", host, port);
-    return strstr(buf_cstr(&d->info), field) != NULL;
+    char address[INFO_ITEM_TEXT_MAX], found_host[CLIENT_ADDRESS_MAX], found_port[DOCTOR_PORT_MAX];
+    for (unsigned i = 0; doctor_upstream(d, i, address, found_host, found_port); i++)
+        if (strcmp(found_host, host) == 0 && strcmp(found_port, port) == 0)
+            return true;
+    return false;
 }
 
 bool doctor_is_loopback(const char *address)

@@ -17,6 +17,7 @@
 #include "cli/doctor/host_files.h"
 #include "cli/doctor/snippet.h"
 #include "cli/doctor/shares.h"
+#include "client/server_info.h"
 #include "dns/proto.h"
 #include "dns/resolv_conf.h"
 
@@ -107,6 +108,9 @@ void doctor_query_version(const struct doctor *d, const char *address, char out[
 bool doctor_is_rollcalld(const struct doctor *d, const char *address);
 /* Returns true if the server's INFO lists this upstream. */
 bool doctor_has_upstream(struct doctor *d, const char *host, const char *port);
+/* Gets an upstream from INFO, as HOST:PORT and in its parts. Returns false after the last one. */
+bool doctor_upstream(struct doctor *d, unsigned index, char address[INFO_ITEM_TEXT_MAX], char host[CLIENT_ADDRESS_MAX],
+                     char port[DOCTOR_PORT_MAX]);
 /* Returns true if a list of addresses in the server's INFO, such as dns_listen, has this one. */
 bool doctor_info_lists(struct doctor *d, const char *field, const char *host, const char *port);
 /* Returns true if `address` is that of a container engine's bridge which does not exist at present, and rollcalld will

@@ -7,8 +7,6 @@
 #include <string.h>
 #include <strings.h>
 
-#include "client/server_info.h"
-
 #define RESOLVED_SOCKET "/run/systemd/resolve/io.systemd.Resolve"
 #define NSCD_SOCKET     "/run/nscd/socket"
 

@@ -9,9 +9,6 @@
 #include <strings.h>
 #include <unistd.h>
 
-#include "cli/cluster_status.h"
-#include "client/server_info.h"
-
 #define RESOLVECTL      "SYSTEMD_BUS_TIMEOUT=5 SYSTEMD_COLORS=0 resolvectl 2>/dev/null "
 #define BLANKS          " \t"
 #define LINK_SERVER_MAX 48 /* buffer size for a name server as resolvectl shows it */
@@ -140,18 +137,14 @@ static enum outcome probe(const struct doctor *d, const char *address, const cha
 static bool find_better_upstream(struct doctor *d, const char *domain, enum outcome ours,
                                  char server[INFO_ITEM_TEXT_MAX])
 {
-    char row[32], item[DOCTOR_LISTEN_MAX], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX], reason[DOCTOR_NAME_MAX];
-    for (unsigned i = 0;; i++) {
-        snprintf(row, sizeof(row), "upstream_%u", i);
-        server_info_field(buf_cstr(&d->info), row, item, sizeof(item));
-        info_item_text(item, "address", server);
-        if (!doctor_split_address(server, host, port))
-            return false;
+    char host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX], reason[DOCTOR_NAME_MAX];
+    for (unsigned i = 0; doctor_upstream(d, i, server, host, port); i++) {
         if (doctor_is_loopback(host) && !d->is_server_local) /* This host cannot reach it. */
             continue;
         if (probe(d, host, port, domain, reason) > ours)
             return true;
     }
+    return false;
 }
 
 /* Finds a name server with a better outcome than rollcalld's: an upstream, or a server in resolv.conf that rollcalld

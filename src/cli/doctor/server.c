@@ -10,7 +10,6 @@
 #include "base/text/number.h"
 #include "cli/cluster_status.h"
 #include "cli/doctor/engines.h"
-#include "client/server_info.h"
 
 /* ── server discovery through INFO ── */
 
@@ -36,15 +35,10 @@ static bool is_wanted_domain(const struct doctor *d, const char *domain, const c
 static void pick_server_domain(struct doctor *d, const char *preferred, char out[DOCTOR_NAME_MAX])
 {
     server_info_field(buf_cstr(&d->info), "domain_0", out, DOCTOR_NAME_MAX);
-    for (unsigned i = 1;; i++) {
-        char row[32], domain[DOCTOR_NAME_MAX];
-        snprintf(row, sizeof(row), "domain_%u", i);
-        server_info_field(buf_cstr(&d->info), row, domain, sizeof(domain));
-        if (domain[0] == '\0')
-            return;
+    char domain[DOCTOR_NAME_MAX];
+    for (unsigned i = 1; server_info_row(buf_cstr(&d->info), "domain_", i, domain, sizeof(domain)); i++)
         if (is_wanted_domain(d, domain, preferred))
             strcpy(out, domain);
-    }
 }
 
 /* Sets d->domain, unless --domain has done so, to one of the server's domains or else to the default. */
@@ -204,14 +198,12 @@ static bool find_node(const struct doctor *d, const char *item, struct snippet_s
 
 size_t doctor_find_nodes(struct doctor *d, struct snippet_server out[DOCTOR_NODES_MAX])
 {
-    char row[32], item[DOCTOR_LISTEN_MAX];
+    char item[DOCTOR_LISTEN_MAX];
     size_t n = 1;
     strcpy(out[0].address, d->address);
     strcpy(out[0].port, d->port);
     for (unsigned i = 0; n < DOCTOR_NODES_MAX; i++) {
-        snprintf(row, sizeof(row), "node%u", i);
-        server_info_field(buf_cstr(&d->info), row, item, sizeof(item));
-        if (item[0] == '\0')
+        if (!server_info_row(buf_cstr(&d->info), "node", i, item, sizeof(item)))
             break;
         if (info_item_number(item, "self"))
             continue;
@@ -487,7 +479,7 @@ void doctor_etcd(struct doctor *d)
     struct cluster_summary summary;
     char fresh[8], failing[256];
     size_t before = d->n_findings;
-    const char *cluster = strstr(buf_cstr(&d->info), "# Cluster");
+    const char *cluster = server_info_cluster(buf_cstr(&d->info));
     check_etcd_sync(d);
     if (cluster == NULL)
         return;

@@ -279,7 +279,7 @@ static int compare_ids(const void *a, const void *b)
 
 int catalog_reply_error(const struct reply *r, struct err *e)
 {
-    if (strncmp(r->text, "NOAUTH", strlen("NOAUTH")) == 0)
+    if (reply_is_error(r, "NOAUTH"))
         return err_set(e, ERR_NOAUTH, "%s", r->text);
     return err_set(e, ERR_UNAVAILABLE, "%s", r->text);
 }

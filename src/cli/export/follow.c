@@ -17,7 +17,7 @@
 #include "base/io/backoff.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
-#include "base/text/number.h"
+#include "client/server_info.h"
 #include "cli/export/catalog.h"
 #include "cli/export/export.h"
 #include "cli/signals.h"
@@ -49,23 +49,14 @@ struct export_watcher {
 
 static const char *const info_request[] = {"INFO", "registry"};
 
-/* Returns the text after `line` (such as "\nservices:") in an INFO reply, or "" if the field is missing. */
-static const char *info_digits(const char *text, const char *line)
-{
-    const char *at = strstr(text, line);
-    if (at == NULL)
-        return "";
-    return at + strlen(line);
-}
-
 /* Updates the counters from an INFO reply. Returns true if any has changed. */
 static bool update_counters(struct export_watcher *watcher, const char *text)
 {
     const struct info_counters previous = watcher->counters;
-    watcher->counters.services = number_at_start(info_digits(text, "\nservices:"));
-    watcher->counters.n_protected = number_at_start(info_digits(text, "\nservices_protected:"));
-    watcher->counters.protected_total = number_at_start(info_digits(text, "\nprotections_total:"));
-    watcher->counters.quiet_changes = number_at_start(info_digits(text, "\nquiet_changes_total:"));
+    watcher->counters.services = server_info_number(text, "services");
+    watcher->counters.n_protected = server_info_number(text, "services_protected");
+    watcher->counters.protected_total = server_info_number(text, "protections_total");
+    watcher->counters.quiet_changes = server_info_number(text, "quiet_changes_total");
     return memcmp(&previous, &watcher->counters, sizeof(previous)) != 0;
 }
 
@@ -76,11 +67,7 @@ static int parse_info(struct export_watcher *watcher, const struct reply *r, cha
 {
     if (r->type == REPLY_ERROR)
         return catalog_reply_error(r, e);
-    const char *digits = "";
-    if (r->type == REPLY_TEXT)
-        digits = info_digits(r->text, "\nrevision:");
-    snprintf(revision, REVISION_TEXT_MAX, "%.*s", (int)strspn(digits, "0123456789"), digits);
-    if (revision[0] == '\0')
+    if (r->type != REPLY_TEXT || !server_info_field(r->text, "revision", revision, REVISION_TEXT_MAX))
         return err_set(e, ERR_FORMAT, "invalid reply to INFO: missing revision; check that the server is rollcalld");
     (void)update_counters(watcher, r->text);
     return 0;

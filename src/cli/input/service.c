@@ -36,15 +36,11 @@ static bool remove_domain(char *name, const char *domain)
 /* Like remove_domain, for any of the domains in the reply to INFO. */
 static bool remove_served_domain(char *name, const char *info)
 {
-    for (unsigned i = 0;; i++) {
-        char field[32], domain[HOST_NAME_LEN_MAX + 1];
-        snprintf(field, sizeof(field), "domain_%u", i);
-        server_info_field(info, field, domain, sizeof(domain));
-        if (domain[0] == '\0')
-            return false;
+    char domain[HOST_NAME_LEN_MAX + 1];
+    for (unsigned i = 0; server_info_row(info, "domain_", i, domain, sizeof(domain)); i++)
         if (remove_domain(name, domain))
             return true;
-    }
+    return false;
 }
 
 /* Splits a name without its domain, which is modified, into the service and the label. */
