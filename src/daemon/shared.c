@@ -215,15 +215,14 @@ static const char *anonymous_rights(const struct config *c)
 static int check_rights_syntax(const struct ini_file *shared, struct err *e)
 {
     const struct ini_section *section = ini_find_section(shared, &access_section);
-    struct access_tokens *tokens = NULL;
-    struct err reason = {.code = 0};
-    int rc =
-        access_tokens_new(&(struct access_sources){.anonymous = ini_value(section, "anonymous")}, &tokens, &reason);
-    access_tokens_free(tokens);
-    if (rc != ERR_BADARG)
-        return 0;                                                          /* The trial load reports other errors. */
-    const char *after_position = strstr(reason.text, ": ") + strlen(": "); /* The message starts with "PATH:LINE: ". */
-    return ini_error(section, "anonymous", e, "%s", after_position);
+    const char *rights = ini_value(section, "anonymous");
+    struct err reason;
+    bool is_admin;
+    if (rights == NULL || rights[0] == '\0')
+        return 0;
+    if (access_rights_check(rights, &is_admin, &reason) != ERR_BADARG)
+        return 0; /* The trial load reports other errors. */
+    return ini_error(section, "anonymous", e, "%s", reason.text);
 }
 
 /* Guards against locking the administrator out and against opening the server. It compares the rights in effect,

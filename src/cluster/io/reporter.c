@@ -154,7 +154,7 @@ static void check_partition(struct local_node *n, const struct cluster_status *s
 {
     char subject[SUBJECT_MAX];
     snprintf(subject, sizeof(subject), "health checks of node %.64s", n->name);
-    struct condition condition = {.subject = subject, .severity = SEVERITY_WARNING};
+    struct condition condition = {.subject = subject, .severity = SEVERITY_WARNING, .names_node = true};
     if (status->partition[0] != '\0')
         condition.reason = status->partition;
     alerting_report(n->late.alerting, &condition);

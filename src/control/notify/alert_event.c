@@ -182,7 +182,7 @@ struct alert_update {
     bool skips_history;         /* update the alert without adding the event to the history */
     bool is_unregistered;       /* the instance or service is no longer registered */
     bool is_automatic_removal;  /* a lease expiry or a check's `remove=` caused it; may be unset for a failure */
-    bool is_cluster_wide;
+    bool is_cluster_wide, names_node;
     uint32_t n_crashes; /* in a row, if the instance has just crashed; 0 for a crash that is verified or recalled */
     uint64_t excluded;
 };
@@ -258,6 +258,7 @@ static void update_flags(struct alert_table *table, struct alert *alert, const s
     if (becomes_local || (alert->excluded & ~update->excluded) != 0)
         alerts_update(table, alert, alert_record_ref(alert->newest));
     alert->is_cluster_wide = update->is_cluster_wide;
+    alert->names_node = update->names_node;
     alert->excluded = update->excluded;
     alert->notified &= ~update->excluded; /* The other node also sends the recovery. */
     bool has_left_registry = update->event.service != NULL && update->is_unregistered;
@@ -495,6 +496,7 @@ void alert_tracker_condition(struct alert_tracker *tracker, const struct conditi
                   .reason = c->reason},
         .is_unregistered = c->is_cluster_wide, /* A lost node may never return, so its alert must be evictable. */
         .is_cluster_wide = c->is_cluster_wide,
+        .names_node = c->names_node,
         .excluded = c->excluded,
     };
     if (c->reason != NULL) {

@@ -74,6 +74,7 @@ struct condition {
     const char *subject; /* component name, such as "store" */
     enum alert_severity severity;
     bool is_cluster_wide; /* all cluster nodes observe the condition, so only one sends notifications */
+    bool names_node;      /* the subject already names this node, so an announcement need not add it */
     bool is_removed;      /* the component no longer exists; `reason` must be NULL */
     uint64_t excluded;    /* mask of the notifiers through which another node reports the condition */
     const char *reason;   /* description of the fault, or NULL if the component is healthy */

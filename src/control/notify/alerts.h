@@ -51,6 +51,7 @@ struct alert {
     uint32_t n_crashes;           /* crashes in a row, each within CRASH_LOOP_GAP_US of the one before */
     enum alert_severity severity; /* severity of the failure, retained after recovery */
     bool is_cluster_wide;         /* all cluster nodes see this alert, so one node sends it for each notifier */
+    bool names_node;              /* see struct condition */
     bool is_unverified;           /* possibly resolved already; must be compared with the registry */
     /* The subject left the registry through lease expiry or a check's `remove=`. */
     bool left_without_deregistering;

@@ -26,8 +26,7 @@ static void write_alert(const struct notify *n, const struct alert *alert, struc
 {
     const struct alert_event *event = &alert->newest->event;
     buf_printf(out, "alert %d %s", (int)alert->severity, event->subject);
-    bool names_node = strstr(event->subject, " of node ") != NULL || strstr(event->subject, " seen by ") != NULL;
-    if (!names_node)
+    if (!alert->names_node)
         buf_printf(out, " of node %s", n->sender);
     buf_printf(out, "\t%.*s\n", ERR_TEXT_MAX, event->reason);
 }

@@ -359,6 +359,7 @@ static void report_certificate(void *arg, const struct condition *c)
         const char *relation = has_endpoint ? "seen by" : "of node";
         snprintf(subject, sizeof(subject), "%s %s %s", c->subject, relation, n->deps.node_name);
         named.subject = subject;
+        named.names_node = true;
     }
     alerting_report(n, &named);
 }
