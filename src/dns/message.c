@@ -88,33 +88,37 @@ static void format_rcode(unsigned rcode, char out[MESSAGE_RCODE_MAX])
 }
 
 /* Appends the Extended DNS Errors from the OPT record, each as its code and, in parentheses, any text. Commas
- * separate them. */
-static void write_reason(const ldns_pkt *p, struct buf *out)
+ * separate them. Returns the first code, or -1. */
+static int write_reason(const ldns_pkt *p, struct buf *out)
 {
     const ldns_rdf *options = ldns_pkt_edns_data(p);
     if (options == NULL || ldns_rdf_size(options) == 0)
-        return;
+        return -1;
     struct wire_reader r = wire_reader(ldns_rdf_data(options), ldns_rdf_size(options));
-    const char *separator = "";
+    int first = -1;
     while (r.at < r.end) {
         uint16_t code = wire_u16(&r);
         uint16_t len = wire_u16(&r);
         const uint8_t *option = wire_take(&r, len);
         if (option == NULL)
-            return;
+            break;
         if (code != DNS_OPTION_EDE || len < 2)
             continue;
-        buf_printf(out, "%s%u", separator, wire_get16(option));
-        separator = ", ";
+        if (first < 0)
+            first = wire_get16(option);
+        else
+            buf_puts(out, ", ");
+        buf_printf(out, "%u", wire_get16(option));
         if (len > 2)
             buf_printf(out, " (%.*s)", len - 2, (const char *)option + 2);
     }
+    return first;
 }
 
-void message_status(const ldns_pkt *p, struct buf *reason, char rcode[MESSAGE_RCODE_MAX])
+int message_status(const ldns_pkt *p, struct buf *reason, char rcode[MESSAGE_RCODE_MAX])
 {
     format_rcode(ldns_pkt_get_rcode(p) | (unsigned)ldns_pkt_edns_extended_rcode(p) << 4, rcode);
-    write_reason(p, reason);
+    return write_reason(p, reason);
 }
 
 int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *reason, char rcode[MESSAGE_RCODE_MAX])

@@ -23,7 +23,8 @@ int message_text(const uint8_t *wire, size_t len, struct buf *out, struct buf *r
 void message_summary(const uint8_t *wire, size_t len, struct writer *w);
 
 struct ldns_struct_pkt;
-/* Writes `reason` and `rcode` as message_text does, for a message that ldns has already parsed. */
-void message_status(const struct ldns_struct_pkt *p, struct buf *reason, char rcode[MESSAGE_RCODE_MAX]);
+/* Writes `reason` and `rcode` as message_text does, for a message that ldns has already parsed. Returns the
+ * code of the first Extended DNS Error, or -1. */
+int message_status(const struct ldns_struct_pkt *p, struct buf *reason, char rcode[MESSAGE_RCODE_MAX]);
 
 #endif

@@ -6,7 +6,6 @@
 
 #include <string.h>
 
-#include "base/text/number.h"
 #include "cli/doctor/engines.h"
 
 #define RESTART_CONTAINERS "# Containers that are already running need a restart.\n"
@@ -98,7 +97,7 @@ static bool prohibits_forwarding(const struct doctor *d, const char *address)
     struct dns_response r;
     if (doctor_query(d, (struct dns_query){.address = address, .name = ".", .type = DNS_NS}, &r, NULL) != 0)
         return false;
-    bool is_prohibited = number_at_start(buf_cstr(&r.reason)) == EDE_PROHIBITED;
+    bool is_prohibited = r.ede == EDE_PROHIBITED;
     dns_response_fini(&r);
     return is_prohibited;
 }

@@ -229,7 +229,7 @@ int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e
     if (ldns_wire2pkt(&out->packet, response, out->len) != LDNS_STATUS_OK)
         return err_set(e, ERR_BADARG, "the response is not a valid DNS message");
     buf_init(&out->reason, 0);
-    message_status(out->packet, &out->reason, out->status);
+    out->ede = message_status(out->packet, &out->reason, out->status);
     return 0;
 }
 

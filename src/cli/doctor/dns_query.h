@@ -21,6 +21,7 @@ struct dns_query {
 struct dns_response {
     char status[MESSAGE_RCODE_MAX]; /* RCODE name, such as "NXDOMAIN" */
     size_t len;                     /* message length in bytes */
+    int ede;                        /* code of the first Extended DNS Error, or -1 */
     struct buf reason;              /* Extended DNS Errors, formatted by message_status */
     struct ldns_struct_pkt *packet; /* the parsed message; owned */
 };

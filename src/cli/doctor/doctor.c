@@ -17,7 +17,6 @@
 #include "base/io/file.h"
 #include "base/must.h"
 #include "base/text/host_port.h"
-#include "base/text/number.h"
 #include "cli/doctor/snippet.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
@@ -253,10 +252,10 @@ void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX])
     }
 }
 
-/* Maps the Extended DNS Error code at the start of `reason` to an error code. Any other reason yields ERR_NOTFOUND. */
-static int code_of(const char *reason)
+/* Maps the code of an Extended DNS Error to an error code. */
+static int code_of(int ede)
 {
-    switch (number_at_start(reason)) {
+    switch (ede) {
     case EDE_PROHIBITED:
         return ERR_NOAUTH;
     case EDE_NOT_READY:
@@ -277,7 +276,7 @@ bool doctor_resolves_domain(const struct doctor *d, const char *address, struct 
     char reason[DOCTOR_NAME_MAX];
     doctor_reason(&r, reason);
     if (!has_soa)
-        (void)err_set(cause, code_of(buf_cstr(&r.reason)), "%s", reason);
+        (void)err_set(cause, code_of(r.ede), "%s", reason);
     dns_response_fini(&r);
     return has_soa;
 }

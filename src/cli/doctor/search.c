@@ -108,16 +108,22 @@ bool doctor_searches_services(const struct doctor *d)
     return false;
 }
 
+struct probe_response {
+    char reason[DOCTOR_NAME_MAX];
+    bool is_prohibited;
+};
+
 /* Queries a name server, or rollcalld if `address` is NULL, for the domain's SOA record. Returns how well it knows the
- * domain, and describes the response or the failure in `reason`. */
+ * domain, and describes the response or the failure in `out`. */
 static enum outcome probe(const struct doctor *d, const char *address, const char *port, const char *domain,
-                          char reason[DOCTOR_NAME_MAX])
+                          struct probe_response *out)
 {
     const struct dns_query q = {.address = address, .port = port, .name = domain, .type = DNS_SOA};
     struct dns_response r;
     struct err e;
+    out->is_prohibited = false;
     if (doctor_query(d, q, &r, &e) != 0) {
-        strcpy(reason, e.text);
+        strcpy(out->reason, e.text);
         return FAILED;
     }
     char *soa = dns_response_find(&r, DNS_SOA, DNS_IN);
@@ -126,7 +132,8 @@ static enum outcome probe(const struct doctor *d, const char *address, const cha
         outcome = NO_NAME;
     else if (strcmp(r.status, "NOERROR") == 0)
         outcome = soa != NULL ? HAS_SOA : NO_DATA;
-    doctor_reason(&r, reason);
+    doctor_reason(&r, out->reason);
+    out->is_prohibited = r.ede == EDE_PROHIBITED;
     free(soa);
     dns_response_fini(&r);
     return outcome;
@@ -137,11 +144,12 @@ static enum outcome probe(const struct doctor *d, const char *address, const cha
 static bool find_better_upstream(struct doctor *d, const char *domain, enum outcome ours,
                                  char server[INFO_ITEM_TEXT_MAX])
 {
-    char host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX], reason[DOCTOR_NAME_MAX];
+    char host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX];
+    struct probe_response response;
     for (unsigned i = 0; doctor_upstream(d, i, server, host, port); i++) {
         if (doctor_is_loopback(host) && !d->is_server_local) /* This host cannot reach it. */
             continue;
-        if (probe(d, host, port, domain, reason) > ours)
+        if (probe(d, host, port, domain, &response) > ours)
             return true;
     }
     return false;
@@ -157,8 +165,8 @@ static bool find_better(struct doctor *d, const char *domain, enum outcome ours,
         strcpy(server, d->resolv.servers[i]);
         if (doctor_is_loopback(server) || doctor_awaits_bridge(d, server))
             continue;
-        char reason[DOCTOR_NAME_MAX];
-        if (probe(d, server, NULL, domain, reason) <= ours)
+        struct probe_response response;
+        if (probe(d, server, NULL, domain, &response) <= ours)
             continue;
         /* A server that resolves the service domain forwards to rollcalld, and cannot be its upstream. */
         if (!doctor_resolves_domain(d, server, NULL))
@@ -178,9 +186,10 @@ static void advise_forwarding(struct doctor *d, const char *domain, const char *
  * warning only when rollcalld is the first name server. */
 static void check_domain(struct doctor *d, const char *domain)
 {
-    static const char prohibited[] = "REFUSED, EDE 18";
-    char reason[DOCTOR_NAME_MAX], server[INFO_ITEM_TEXT_MAX];
-    enum outcome ours = probe(d, NULL, NULL, domain, reason);
+    struct probe_response response;
+    const char *reason = response.reason;
+    char server[INFO_ITEM_TEXT_MAX];
+    enum outcome ours = probe(d, NULL, NULL, domain, &response);
     bool has_better = false;
     if (ours != HAS_SOA)
         has_better = find_better(d, domain, ours, server);
@@ -190,7 +199,7 @@ static void check_domain(struct doctor *d, const char *domain)
     }
     bool is_in_use = doctor_is_rollcalld(d, d->resolv.servers[0]);
     if (has_better) {
-        if (strncmp(reason, prohibited, strlen(prohibited)) == 0)
+        if (response.is_prohibited)
             doctor_advise_allow(d, "forward", "local, ");
         else
             advise_forwarding(d, domain, server);
@@ -229,9 +238,9 @@ static bool is_bypassed(struct doctor *d, const char *host, const char *port, co
 {
     if (!doctor_has_upstream(d, host, port))
         return !doctor_resolves_domain(d, host, NULL);
-    char reason[DOCTOR_NAME_MAX];
-    enum outcome theirs = probe(d, host, port, domain, reason);
-    enum outcome ours = probe(d, NULL, NULL, domain, reason);
+    struct probe_response response;
+    enum outcome theirs = probe(d, host, port, domain, &response);
+    enum outcome ours = probe(d, NULL, NULL, domain, &response);
     return theirs > ours;
 }
 

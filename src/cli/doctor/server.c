@@ -7,7 +7,6 @@
 #include <strings.h>
 
 #include "base/minmax.h"
-#include "base/text/number.h"
 #include "cli/cluster_status.h"
 #include "cli/doctor/engines.h"
 
@@ -408,11 +407,10 @@ static void report_root_failure(struct doctor *d, const char *detail)
 static void report_not_forwarded(struct doctor *d, struct dns_response *r)
 {
     char reason[DOCTOR_NAME_MAX];
-    uint64_t code = number_at_start(buf_cstr(&r->reason));
     doctor_reason(r, reason);
-    if (code == EDE_PROHIBITED) {
+    if (r->ede == EDE_PROHIBITED) {
         doctor_advise_allow(d, "forward", "local, ");
-    } else if (code == EDE_NOT_AUTHORITATIVE) {
+    } else if (r->ede == EDE_NOT_AUTHORITATIVE) {
         doctor_advise_config(d, "reload");
         buf_printf(&d->advice,
                    "# Replace ADDRESS with your network's recursive resolver.\n[forward]\nupstreams = ADDRESS\n");
