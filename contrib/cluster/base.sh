@@ -241,16 +241,11 @@ ask_socket() { # SOCKET PASSWORD_FILE ARGUMENT...
 as_admin() { ask "$(endpoints '' $registry_port "${servers[@]}")" admin "$@"; }
 as_host() { ask "$(endpoints '' $registry_port "${servers[@]}")" host "$@"; }
 
-# Prints the value of a line of `rollcall status`, from standard input.
-status_field() { awk -v key="$1" '$1 == key { print $2 }'; }
+# json_strings NAME: prints the members with that name, which have no escapes. An application host may lack jq.
+json_strings() { grep -o "\"$1\":\"[^\"]*\"" | cut -d '"' -f 4 || :; }
 
 # Prints NAME ADDRESS STATE for each node. A node that is down may have no address, which is printed as "-".
 list_nodes() {
-    as_admin status cluster | awk '
-        $1 == "NODE" { on = 1; next }
-        NF == 0 { on = 0 }
-        !on { next }
-        { gsub(/,/, "") }
-        $2 !~ /:/ { print $1, "-", $2; next }
-        { gsub(/:[0-9]+$|\[|\]/, "", $2); print $1, $2, $3 }'
+    as_admin status cluster --json |
+        jq -r '.cluster.nodes[]? | "\(.name) \(.address // "-" | gsub(":[0-9]+$|\\[|\\]"; "")) \(.state)"'
 }

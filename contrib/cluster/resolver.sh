@@ -200,7 +200,7 @@ configure_resolver() {
     if [ "$method" != plain ] && [ -e "$file" ] && ! is_generated "$file"; then
         fail "$file is your own; remove it, or omit --resolver"
     fi
-    domain=$(as_host status dns | status_field domain_0)
+    domain=$(as_host status dns --json | json_strings domain_0)
     restore_resolver # An interrupted attempt may have broken the names that are compared.
     names=$(names_to_keep)
     [ "$method" != plain ] || save_resolv_conf

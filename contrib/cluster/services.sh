@@ -121,10 +121,14 @@ configure_node() {
 
 ask_own_node() { ask "$(endpoint "$address" "$registry_port")" host "$@"; }
 
+own_node_state() {
+    ask_own_node status cluster --json | jq -r --arg name "$name" '.cluster.nodes[]? | select(.name == $name) | .state'
+}
+
 node_is_ready() {
-    local status
-    status=$(ask_own_node status cluster) || return
-    grep -qE "^$name +[^ ]+ +live" <<<"$status" || fail "it has not joined yet"
+    local node_state
+    node_state=$(own_node_state) || return
+    [ "$node_state" = live ] || fail "it has not joined yet"
 }
 
 wait_for_node() { retry 60 "use this host's node; see journalctl -u rollcalld" node_is_ready; }
@@ -156,7 +160,7 @@ start_node() {
     apply_node
     start_unit rollcalld
     # A node that was forgotten while it ran becomes a member again by restarting.
-    if grep -qE "^$name +[^ ]+ +leaving" <<<"$(ask_own_node status cluster 2>&1)"; then
+    if [ "$(own_node_state 2>/dev/null)" = leaving ]; then
         restart_node
     fi
     wait_for_node
@@ -261,7 +265,7 @@ END
 # Other hosts learn the servers from the etcd endpoints of a server's node, which any token may read.
 load_servers_from_node() {
     local found=() each
-    for each in $(as_host --json status cluster | grep -o '"endpoint":"[^"]*"' | cut -d '"' -f 4); do
+    for each in $(as_host --json status cluster | json_strings endpoint); do
         each=$(address_of "$each")
         [[ $each =~ ^$address_pattern$ ]] || fail "a server reports an etcd endpoint that is not an address"
         found+=("$each")

@@ -137,7 +137,7 @@ copy_settings() {
 
 note_file_instances() {
     local services
-    [ "$(ask_standalone status services | status_field service_file_instances)" != 0 ] || return 0
+    [ "$(ask_standalone status services --json | jq .services.service_file_instances)" != 0 ] || return 0
     mapfile -t services < <(services_in_backup '.lease == null and .author == null')
     list_instances ask_standalone "${services[@]}" | jq -r 'select(.file) | "\(.service) \(.id)"' >"$file_instances"
 }
