@@ -75,7 +75,7 @@ static void trace_request(struct lone_node *n, const struct peer_address *to, co
     case PEER_LEASE:
         trace(&n->trace, TOPIC_PROXY, "%s at %s with %s: %s/%s %s, note %s, check %s, actor %s", to->node, to->address,
               to->token, q->service, q->id, check_status_name(q->report.status), or_dash(q->report.note),
-              or_dash(q->report.check), or_dash(q->actor));
+              or_dash(q->report.check), or_dash(actor_format(q->actor, (char[ACTOR_TEXT_MAX]){0})));
         break;
     case PEER_PROBE:
     case PEER_TAKEOVER:
@@ -203,7 +203,7 @@ static void describe_record(const struct store_record *r, struct buf *out)
     if (r->has_failed_since)
         buf_puts(out, ", has failed since");
     if (r->actor != NULL)
-        buf_printf(out, ", by %s", r->actor);
+        buf_printf(out, ", by %s", actor_format(r->actor, (char[ACTOR_TEXT_MAX]){0}));
 }
 
 /* Returns SERVICE/ID, or the key of a setting. */

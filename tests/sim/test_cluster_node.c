@@ -591,6 +591,7 @@ static void submit_one(enum store_op_kind kind, const char *path)
 {
     const struct names names = split_path(path);
     const struct known_record known = lone_node_record(&node, path);
+    const struct actor actor = actor_parse(option("actor", NULL));
     struct store_op op = {.kind = kind,
                           .ticket = new_ticket(path),
                           .service = names.service,
@@ -598,7 +599,7 @@ static void submit_one(enum store_op_kind kind, const char *path)
                           .base = known.revision,
                           .state = parse_state(option("state", "passing")),
                           .hold_ms = parse_ms(option("hold", "0")),
-                          .actor = option("actor", NULL),
+                          .actor = actor.token[0] != '\0' ? &actor : NULL,
                           .report.note = option("note", NULL),
                           .report.check = option("check", NULL),
                           .report.status = check_status_parse(option("status", NULL)),

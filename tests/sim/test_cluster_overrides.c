@@ -152,11 +152,12 @@ static void submit(struct vtimer *timer)
     if (!c->node->is_up || c->node->process_id != c->process_id)
         return;
     bool is_host = strncmp(c->key, "host/", strlen("host/")) == 0;
+    const struct actor actor = actor_parse(ACTOR);
     const struct event ev = {.type = c->is_synced ? EVENT_OVERRIDE : EVENT_SYNC,
                              .request = OVERRIDE_BIT + (uint64_t)(c - test.clients),
                              .service = is_host ? NULL : "web",
                              .id = strrchr(c->key, '/') + 1,
-                             .actor = ACTOR,
+                             .actor = &actor,
                              .u.override = {.weight = value_of(c, "weight"),
                                             .priority = value_of(c, "priority"),
                                             .reason = value_of(c, "reason"),

@@ -54,9 +54,9 @@ void render_present(struct writer *w, const struct render_context *context, cons
 }
 
 /* Writes the fields that identify the client which made a change: its token, its address and the interface it used. */
-static void write_actor(struct writer *w, const char *actor)
+static void write_actor(struct writer *w, const char *text)
 {
-    const struct actor_fields by = actor_split(actor);
+    const struct actor by = actor_parse(text);
 
     writer_text(w, "token", by.token);
     writer_text(w, "client", by.client);

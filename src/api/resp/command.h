@@ -50,9 +50,9 @@ struct command_tasks {
     void (*test)(void *arg, const char *name, uint64_t request);
     /* Flushes the lower-case `domain` from the caches, and logs it with the client's `actor`. Replies to `request` with
      * protocol_server_reply, possibly before returning. */
-    void (*flush)(void *arg, const struct dns_name *domain, const char *actor, uint64_t request);
+    void (*flush)(void *arg, const struct dns_name *domain, const struct actor *actor, uint64_t request);
     /* Marks a node as removed on purpose, and logs it with `actor`. Replies in the same way. */
-    void (*forget)(void *arg, const char *node, const char *actor, uint64_t request);
+    void (*forget)(void *arg, const char *node, const struct actor *actor, uint64_t request);
 };
 
 /* The settings that a client sends with SHARED DIFF or SHARED APPLY. */
@@ -132,7 +132,8 @@ struct command_call {
     /* Set for COMMAND_EVENT; points into argv. The caller assigns `request` (for PEER, it initially holds the peer's
      * request number), and calls command_event_release after core_event. */
     struct event event;
-    struct dns_name domain; /* set for COMMAND_FLUSH */
+    struct actor proxied_by; /* storage for event.actor of a PEER request */
+    struct dns_name domain;  /* set for COMMAND_FLUSH */
 };
 
 enum command_outcome {

@@ -99,11 +99,12 @@ static enum command_outcome receive_health(struct command_call *call, enum peer_
  * with the event marked as the peer's request `number`, or writes an error reply. */
 static enum command_outcome run_proxied(struct command_call *call, uint64_t number)
 {
-    const char *actor = NULL;
+    const struct actor *actor = NULL;
     size_t prefix_len = 2; /* PEER <number> */
 
     if (command_is(&call->argv[prefix_len], "BY")) {
-        actor = call->argv[prefix_len + 1].text;
+        call->proxied_by = actor_parse(call->argv[prefix_len + 1].text);
+        actor = &call->proxied_by;
         prefix_len += 2;
     }
     call->argv += prefix_len;

@@ -37,7 +37,7 @@ static enum command_outcome apply(struct command_call *call, const struct shared
     if (shared->prepare(shared->arg, request, &text, &e) != 0)
         return command_fail_err(call, &e);
     call->event = (struct event){
-        .type = EVENT_CONFIG, .actor = call->client->access.actor, .u.config = {.text = text, .len = strlen(text)}};
+        .type = EVENT_CONFIG, .actor = &call->client->access.actor, .u.config = {.text = text, .len = strlen(text)}};
     return COMMAND_EVENT;
 }
 

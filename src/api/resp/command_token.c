@@ -72,16 +72,13 @@ static enum command_outcome list(struct command_call *call)
 /* The distinct addresses and interfaces of an open server's clients. */
 struct client_list {
     const struct access_client *asker;
-    struct actor_fields items[CLIENTS_LISTED_MAX];
+    struct actor items[CLIENTS_LISTED_MAX];
     size_t n;
 };
 
-static void add_actor(struct client_list *l, const char *actor)
+static void add_actor(struct client_list *l, struct actor by)
 {
-    if (actor == NULL || l->n == CLIENTS_LISTED_MAX)
-        return;
-    const struct actor_fields by = actor_split(actor);
-    if (strcmp(by.token, ACTOR_ANONYMOUS) != 0)
+    if (l->n == CLIENTS_LISTED_MAX || strcmp(by.token, ACTOR_ANONYMOUS) != 0)
         return;
     for (size_t i = 0; i < l->n; i++)
         if (strcmp(l->items[i].client, by.client) == 0 && strcmp(l->items[i].interface, by.interface) == 0)
@@ -110,7 +107,7 @@ static void write_clients(struct writer *w, const struct command_call *call)
         s->each_client(s->daemon, add_connection, &l);
     for (const struct change *c = changelog_after(s->changelog, 0); c != NULL;
          c = changelog_after(s->changelog, c->revision))
-        add_actor(&l, c->actor);
+        add_actor(&l, actor_parse(c->actor));
     writer_open_array(w, "clients");
     for (size_t i = 0; i < l.n; i++) {
         writer_open_map(w, NULL);
@@ -173,7 +170,7 @@ static enum command_outcome submit(struct command_call *call, enum token_action 
                                     .rights = call->argc > 4 ? call->argv[4].text : NULL,
                                     .wall_us = call->server->time->wall_us};
 
-    call->event = (struct event){.type = EVENT_TOKEN, .actor = call->client->access.actor, .u.token = q};
+    call->event = (struct event){.type = EVENT_TOKEN, .actor = &call->client->access.actor, .u.token = q};
     return COMMAND_EVENT;
 }
 

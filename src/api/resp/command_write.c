@@ -155,7 +155,7 @@ enum command_outcome command_register(struct command_call *call)
     if (publish_spec_new(call->server->publisher, call->argv[1].text, &args.in, &spec, &e) != 0)
         return command_fail_err(call, &e);
     call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = spec->id};
-    call->event.actor = call->client->access.actor;
+    call->event.actor = &call->client->access.actor;
     call->event.u.reg.spec = spec;
     if (args.in.session != NULL) {
         call->event.u.reg.session = call->client->id;
@@ -170,7 +170,7 @@ enum command_outcome command_register(struct command_call *call)
 static void init_event(struct command_call *call, enum event_type type)
 {
     call->event = (struct event){.type = type, .service = call->argv[1].text, .id = call->argv[2].text};
-    call->event.actor = call->client->access.actor;
+    call->event.actor = &call->client->access.actor;
 }
 
 /* RENEW <service> <id>: prepares the event that extends an instance's lease. The caller submits it and replies. */
@@ -332,7 +332,7 @@ enum command_outcome command_host(struct command_call *call)
     call->event =
         (struct event){.type = EVENT_OVERRIDE,
                        .id = call->argv[1].text,
-                       .actor = call->client->access.actor,
+                       .actor = &call->client->access.actor,
                        .u.override = {.reason = call->argc > 3 ? call->argv[3].text : NULL, .is_off = is_off}};
     return COMMAND_EVENT;
 }

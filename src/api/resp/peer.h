@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "model/registry/actor.h"
 #include "model/registry/check.h"
 
 #define PEER_TOKEN_MAX 33 /* 32 hexadecimal digits and a NUL */
@@ -49,7 +50,7 @@ struct proxy_request {
     };
     uint64_t value;            /* see enum peer_kind */
     enum failure_kind failure; /* the kind of a critical PEER_STATE */
-    const char *actor;         /* the client that sent the request (ACTOR_MAX), or NULL */
+    const struct actor *actor; /* the client that sent the request, or NULL */
 };
 
 /* Completion callback. `code` is 0, ERR_MOVED (the peer does not own the lease), ERR_UNAVAILABLE (the peer is

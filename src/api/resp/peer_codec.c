@@ -36,7 +36,7 @@ static void write_number(struct resp_writer *w, uint64_t number)
 }
 
 /* Starts a PEER request, which `n_args` further arguments complete. */
-static void write_prefix(struct resp_writer *w, uint32_t number, const char *actor, size_t n_args)
+static void write_prefix(struct resp_writer *w, uint32_t number, const struct actor *actor, size_t n_args)
 {
     size_t prefix_len = actor != NULL ? 4 : 2;
 
@@ -44,8 +44,9 @@ static void write_prefix(struct resp_writer *w, uint32_t number, const char *act
     resp_text(w, "PEER");
     write_number(w, number);
     if (actor != NULL) {
+        char text[ACTOR_TEXT_MAX];
         resp_text(w, "BY");
-        resp_text(w, actor);
+        resp_text(w, actor_format(actor, text));
     }
 }
 

@@ -25,7 +25,7 @@ struct transaction {
     const struct etcd_kv *epoch_key; /* Its write of the key `epoch`, or NULL. */
     const char *actors;              /* Unread part of the key `actors`; not NUL-terminated. */
     size_t actors_len;
-    char actor[ACTOR_MAX]; /* Storage for the result of find_actor. */
+    struct actor actor; /* Storage for the result of find_actor. */
 };
 
 /* ── instances and settings ── */
@@ -40,7 +40,7 @@ static void track_key(struct cluster_store *s, struct key *k, struct key_owner *
 
 /* Returns the actor of the transaction's write to `path`, or NULL. The lines "PATH ACTOR" have the order of the events,
  * so the next search starts after the line that was found. */
-static const char *find_actor(struct transaction *txn, const char *path)
+static const struct actor *find_actor(struct transaction *txn, const char *path)
 {
     size_t path_len = strlen(path);
     const char *line = txn->actors;
@@ -52,13 +52,13 @@ static const char *find_actor(struct transaction *txn, const char *path)
         size_t len = (size_t)(end - line);
         left -= len + 1;
         bool is_for_path = len > path_len + 1 && memcmp(line, path, path_len) == 0 && line[path_len] == ' ';
-        if (is_for_path && len - path_len - 1 < ACTOR_MAX) {
-            size_t actor_len = len - path_len - 1;
-            memcpy(txn->actor, line + path_len + 1, actor_len);
-            txn->actor[actor_len] = '\0';
+        if (is_for_path && len - path_len - 1 < ACTOR_TEXT_MAX) {
+            char text[ACTOR_TEXT_MAX] = "";
+            memcpy(text, line + path_len + 1, len - path_len - 1);
+            txn->actor = actor_parse(text);
             txn->actors = end + 1;
             txn->actors_len = left;
-            return txn->actor;
+            return &txn->actor;
         }
         line = end + 1;
     }

@@ -48,9 +48,8 @@ static bool decide_takeover(struct cluster_store *s, const struct store_op *op, 
  * memory runs out. Clients without a token have the large share of the administrators. */
 static bool take_slot(struct cluster_store *s, const struct store_op *op, struct item *i)
 {
-    char token[ACTOR_MAX];
-    bool has_token = actor_token_is_named(actor_token(op->actor, token));
-    struct fair_share *share = fair_get(&s->proxy_slots, has_token ? token : NULL, op->service);
+    const char *token = actor_is_named(op->actor) ? op->actor->token : NULL;
+    struct fair_share *share = fair_get(&s->proxy_slots, token, op->service);
     if (share == NULL)
         return false;
     if (!fair_is_full(&s->proxy_slots, share)) {

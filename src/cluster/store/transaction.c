@@ -99,6 +99,7 @@ static size_t build_operations(const struct cluster_store *s, const struct batch
 /* Formats the values of `last` and `actors` into s->value, one after the other. Returns the length of the first. */
 static size_t format_last_and_actors(struct cluster_store *s, const struct batch *b)
 {
+    char by[ACTOR_TEXT_MAX];
     const struct last_writer last = {.node = s->ctx->options.node,
                                      .incarnation = session_status(s->membership)->incarnation,
                                      .batch = b->number,
@@ -109,7 +110,7 @@ static size_t format_last_and_actors(struct cluster_store *s, const struct batch
     size_t last_len = s->value.len;
     LIST_FOR_EACH (const struct write, w, &b->writes, item.link)
         if (w->item.actor != NULL && !w->is_barrier_only)
-            buf_printf(&s->value, "%s %s\n", w->path, w->item.actor);
+            buf_printf(&s->value, "%s %s\n", w->path, actor_format(w->item.actor, by));
     return last_len;
 }
 

@@ -83,7 +83,7 @@ static struct item *item_for_path(enum store_update_kind kind, const char *path,
         return NULL;
     i->text = strdup(path);
     if (r->actor != NULL)
-        i->actor = strdup(r->actor);
+        i->actor = actor_copy(r->actor);
     int rc = check_output_copy(r->health_reason, &i->health_reason);
     bool lacks_actor = r->actor != NULL && i->actor == NULL;
     if (rc != 0 || i->text == NULL || lacks_actor) {

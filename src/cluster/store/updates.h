@@ -4,6 +4,7 @@
 #define CLUSTER_STORE_UPDATES_H
 
 #include "cluster/store/store.h"
+#include "model/registry/actor.h"
 
 /* An update that is queued for the registry, or a request that will produce one. */
 struct item {
@@ -12,7 +13,7 @@ struct item {
     struct fair_share *share;    /* The share of cluster_store.proxy_slots that such a request uses, or NULL. */
     char *text;                  /* Owned: the record's names, a setting's path, a peer's error message, or NULL. */
     char *health_reason;         /* Owned storage for the record's health check failure message. */
-    char *actor;                 /* Owned copy of the actor of a write or a record, or NULL. */
+    struct actor *actor;         /* Owned copy of the actor of a write or a record, or NULL. */
     struct registry_setting *setting; /* Owned storage for the record's setting, or NULL. */
     int64_t revision;                 /* etcd revision of the event behind this update, or 0 if there is none. */
     uint64_t deadline_ms;             /* When a write or STORE_SYNC request times out. */

@@ -212,7 +212,7 @@ static struct write *write_new(struct cluster_store *s, const struct store_op *o
     w->item.deadline_ms = s->ctx->now_ms + WRITE_MS;
     w->item.update.ticket = op->ticket;
     if (op->actor != NULL) {
-        w->item.actor = strdup(op->actor);
+        w->item.actor = actor_copy(op->actor);
         if (w->item.actor == NULL) {
             free(w);
             return NULL;
@@ -240,8 +240,7 @@ static struct write *encode_write(struct cluster_store *s, const struct store_op
  * other writes share one lane. Returns NULL if out of memory. */
 static struct list *lane_of(struct cluster_store *s, const struct store_op *op)
 {
-    char token[ACTOR_MAX];
-    actor_token(op->actor, token);
+    const char *token = actor_token(op->actor);
     if (token[0] != '\0')
         return lanes_get(&s->writes.queued, token, strlen(token));
     const char *author = op->spec != NULL ? spec_token(op->spec) : NULL;

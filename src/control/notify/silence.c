@@ -182,7 +182,7 @@ int notify_silence(struct notify *n, const struct notify_silence *s, const struc
 int notify_request_silence(struct notify *n, struct registry *r, const struct silence_request *request,
                            const struct loop_time *t, struct err *e)
 {
-    const char *actor = request->client->actor;
+    const struct actor *actor = &request->client->actor;
     struct notify_silence silence = {.service = request->service, .note = request->note != NULL ? request->note : ""};
     uint64_t duration_ms;
     int rc = duration_parse_compound(request->duration, &duration_ms);

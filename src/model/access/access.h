@@ -41,7 +41,7 @@ struct access_client {
     bool is_operator;                 /* It is root or the server's user, on a Unix socket. */
     int fd;                           /* the connection's socket; borrowed */
     char address[INET6_ADDRSTRLEN];   /* IP address, or "unix:UID" */
-    char actor[ACTOR_MAX];            /* set by access_login, for event.actor */
+    struct actor actor;               /* set by access_login, for event.actor */
 };
 
 typedef void access_client_fn(void *arg, const struct access_client *c);
@@ -89,7 +89,7 @@ bool access_hash(const char *secret, char out[TOKEN_HASH_LEN + 1]) MUST_CHECK;
 bool access_quota(const struct access_tokens *t, const char *name, struct quota *out);
 
 /* Sets c->token to the token with that secret, or to NULL. A NULL or empty secret selects the anonymous rights. Without
- * a token set, the client becomes an administrator. Also formats c->actor. */
+ * a token set, the client becomes an administrator. Also sets c->actor. */
 void access_login(struct access_client *c, const struct access_tokens *t, const char *secret);
 /* Moves a client to a new token set while the old one still exists. A client whose token was revoked becomes anonymous.
  * Returns true if the client keeps its token and its scopes. */
@@ -115,11 +115,6 @@ const char *access_author(const struct access_client *c, const char *given, char
 /* Returns whether a token with the client's name registered the instance. All admins count as one author. */
 bool access_is_author(const struct access_client *c, const struct instance_spec *d);
 
-struct actor_fields {
-    char token[TOKEN_NAME_MAX + 1], client[INET6_ADDRSTRLEN], interface[8];
-};
-/* Splits an actor, which may be NULL or come from another node. Missing fields are empty. */
-struct actor_fields actor_split(const char *actor);
 /* The last pairs of a log_event call. Without an actor, the first key is NULL and ends the list. */
 #define ACTOR_LOG(f) (f).token[0] != '\0' ? "token" : NULL, (f).token, "client", (f).client, "interface", (f).interface
 

@@ -492,7 +492,9 @@ static void login_by_hash(struct access_client *c, const struct access_tokens *t
         c->token = &unrestricted;
     else
         c->token = hash != NULL ? find(t, hash) : NULL;
-    snprintf(c->actor, sizeof(c->actor), "%s %s %s", access_name(c), c->address, c->is_http ? "http" : "resp");
+    strcpy(c->actor.token, access_name(c));
+    strcpy(c->actor.client, c->address);
+    strcpy(c->actor.interface, c->is_http ? "http" : "resp");
 }
 
 void access_login(struct access_client *c, const struct access_tokens *t, const char *secret)
@@ -508,14 +510,6 @@ void access_login(struct access_client *c, const struct access_tokens *t, const 
 bool access_may_create_first(const struct access_client *c, const struct access_tokens *t)
 {
     return c->is_operator && !access_has_tokens(t);
-}
-
-struct actor_fields actor_split(const char *actor)
-{
-    struct actor_fields f = {.token = ""};
-    if (actor != NULL)
-        (void)sscanf(actor, "%63s %45s %7s", f.token, f.client, f.interface);
-    return f;
 }
 
 static bool has_same_rights(const struct access_token *a, const struct access_token *b)

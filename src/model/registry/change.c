@@ -29,7 +29,8 @@ struct effect *change_add(struct registry *r, struct effects *out, struct entry 
     at->u.change.instance = &e->pub;
     at->u.change.old_spec = e->pub.spec;
     at->u.change.new_spec = e->pub.spec;
-    at->u.change.reason = at->u.change.actor = NULL;
+    at->u.change.reason = NULL;
+    at->u.change.actor = NULL;
     at->u.change.old_state = old_state;
     at->u.change.new_state = e->pub.state;
     at->u.change.revision = r->revision;

@@ -216,12 +216,10 @@ static void retire_first(struct changelog *c)
 
 /* Returns who is charged for a change: the token that requested it, or else the token that registered the instance, or
  * else the service. `spec` is NULL for a setting. */
-static uint64_t owner_of(const struct change *x, const struct instance_spec *spec)
+static uint64_t owner_of(const struct change *x, const struct actor *by, const struct instance_spec *spec)
 {
-    char token[ACTOR_MAX];
-
-    if (actor_token_is_named(actor_token(x->actor, token)))
-        return hash_bytes(token, strlen(token), 0);
+    if (actor_is_named(by))
+        return hash_bytes(by->token, strlen(by->token), 0);
     const char *author = spec != NULL ? spec_token(spec) : NULL;
     if (author != NULL)
         return hash_bytes(author, strlen(author), 0);
@@ -280,30 +278,31 @@ static void record_instance(struct changelog *c, const struct effect *x, uint64_
 {
     const struct instance_spec *spec = x->u.change.new_spec;
     struct change_text text;
+    char by[ACTOR_TEXT_MAX];
 
     if (spec == NULL)
         spec = x->u.change.old_spec;
     struct change change = describe(x->u.change.service, spec, &text);
     change.revision = x->u.change.revision;
     change.wall_us = wall_us;
-    change.actor = x->u.change.actor;
+    change.actor = actor_format(x->u.change.actor, by);
     change.kind = x->u.change.kind;
     change.old_state = x->u.change.old_state;
     change.new_state = x->u.change.new_state;
-    change.owner = owner_of(&change, spec);
+    change.owner = owner_of(&change, x->u.change.actor, spec);
     append(c, &change);
 }
 
 static void record_setting(struct changelog *c, const struct setting_change *x, uint64_t wall_us)
 {
-    char service[SERVICE_NAME_MAX + 1];
+    char service[SERVICE_NAME_MAX + 1], by[ACTOR_TEXT_MAX];
     struct change change = {.revision = x->revision,
                             .wall_us = wall_us,
                             .service = setting_service(x->setting, service),
-                            .actor = x->actor,
+                            .actor = actor_format(x->actor, by),
                             .setting = setting_copy(x->setting)};
 
-    change.owner = owner_of(&change, NULL);
+    change.owner = owner_of(&change, x->actor, NULL);
     if (change.setting == NULL)
         changelog_reset(c, x->revision);
     else

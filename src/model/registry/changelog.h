@@ -19,7 +19,7 @@
 struct change {
     uint64_t revision, wall_us;
     char *service;     /* An instance's service name in its original spelling, or the result of setting_service. */
-    const char *actor; /* See ACTOR_MAX. This and the other strings share the allocation of `service`. */
+    const char *actor; /* From actor_format, to save memory. All strings share the allocation of `service`. */
     struct registry_setting *setting; /* The new value or the deletion. NULL for an instance. */
     uint64_t owner;                   /* A hash of the token or service that is charged for the entry. */
 

@@ -70,7 +70,7 @@ static int texts_reserve(struct effects *x, size_t size)
 int effects_reserve(struct effects *x, size_t more, size_t replies)
 {
     if (replies > 0) {
-        int rc = texts_reserve(x, replies * (ERR_TEXT_MAX + ACTOR_MAX));
+        int rc = texts_reserve(x, replies * (ERR_TEXT_MAX + sizeof(struct actor)));
         if (rc != 0)
             return rc;
     }
@@ -95,14 +95,14 @@ struct effect *effects_add(struct effects *x, enum effect_type type)
     return at;
 }
 
-void effects_set_actor(struct effects *x, size_t from, const char *actor)
+void effects_set_actor(struct effects *x, size_t from, const struct actor *actor)
 {
     struct effect_texts *t = x->texts;
-    if (actor[0] == '\0')
+    if (actor_token(actor)[0] == '\0')
         return;
-    must(t != NULL && t->cap - t->len >= ACTOR_MAX);
-    const char *copy = strcpy(t->bytes + t->len, actor);
-    t->len += strlen(copy) + 1;
+    must(t != NULL && t->cap - t->len >= sizeof(*actor));
+    const struct actor *copy = memcpy(t->bytes + t->len, actor, sizeof(*actor));
+    t->len += sizeof(*actor);
     for (size_t i = from; i < x->n; i++)
         if (x->items[i].type == EFFECT_CHANGE)
             x->items[i].u.change.actor = copy;

@@ -35,7 +35,7 @@ const char *change_kind_name(enum change_kind k); /* Returns a name such as "reg
 /* The pointers are valid until the next step. */
 struct setting_change {
     const struct registry_setting *setting; /* The new value, or the deletion. */
-    const char *actor;                      /* See ACTOR_MAX. */
+    const struct actor *actor;
     uint64_t revision;
     bool is_quiet; /* Not reported to watchers, because EFFECT_GAP covers it. */
 };
@@ -61,8 +61,8 @@ struct effect {
             struct instance *instance;
             /* Either may be NULL. Take a reference to use a spec after the next step. */
             struct instance_spec *old_spec, *new_spec;
-            const char *reason; /* Check failure reported by the remote node that owns the instance, or NULL. */
-            const char *actor;  /* See ACTOR_MAX. Valid until the next step. */
+            const char *reason;        /* Check failure reported by the remote node that owns the instance, or NULL. */
+            const struct actor *actor; /* Valid until the next step. */
             enum instance_state old_state, new_state;
             uint64_t revision;
             /* Not reported to watchers, for example an ownership change or a change that EFFECT_GAP covers. */

@@ -2,13 +2,14 @@
 #ifndef MODEL_REGISTRY_EMIT_H
 #define MODEL_REGISTRY_EMIT_H
 
+#include "model/registry/actor.h"
 #include "model/registry/entry.h"
 
 /* Reserves space for `more` effects, and text space for `replies` error messages, each with an actor. Returns 0 or
  * ERR_NOMEM. Appending to reserved space cannot fail. */
 int effects_reserve(struct effects *x, size_t more, size_t replies) MUST_CHECK;
-/* Attributes the changes from index `from` on to `actor`, unless it is empty. Uses space reserved with a reply. */
-void effects_set_actor(struct effects *x, size_t from, const char *actor);
+/* Attributes the changes from index `from` on to `actor`, if there is one. Uses space reserved with a reply. */
+void effects_set_actor(struct effects *x, size_t from, const struct actor *actor);
 /* Appends an effect to reserved space and returns it. Only its type is set. */
 struct effect *effects_add(struct effects *x, enum effect_type type);
 /* Appends a success reply with the current revision, and returns it so that the caller can set command-specific fields.

@@ -40,6 +40,7 @@
 #include "base/metrics.h"
 #include "base/wheel.h"
 #include "dns/name.h"
+#include "model/registry/actor.h"
 #include "model/registry/effects.h"
 #include "model/registry/instance.h"
 #include "model/registry/override/override.h"
@@ -87,8 +88,8 @@ struct event {
     enum event_type type;
     uint64_t request;         /* Request ID that is echoed in EFFECT_REPLY, or 0 for no reply. */
     const char *service, *id; /* Unvalidated names from the client. */
-    const char *actor;        /* See ACTOR_MAX. */
-    bool is_proxied;          /* RENEW or REPORT from another node; ERR_MOVED unless this node owns the lease. */
+    const struct actor *actor;
+    bool is_proxied; /* RENEW or REPORT from another node; ERR_MOVED unless this node owns the lease. */
     union {
         struct {
             struct instance_spec *spec; /* borrowed; the registry takes its own reference */

@@ -16,8 +16,8 @@
 #include <string.h>
 
 #include "base/err.h"
+#include "model/registry/actor.h"
 #include "model/registry/check.h"
-#include "base/minmax.h"
 #include "model/registry/kv.h"
 #include "model/spec/feature.h"
 #include "model/registry/setting/setting.h"
@@ -31,29 +31,6 @@ struct instance_checks;
 static inline bool kv_any_node_may_write(const char *key)
 {
     return strncmp(key, KV_ANY_NODE_PREFIX, strlen(KV_ANY_NODE_PREFIX)) == 0;
-}
-
-/* An actor identifies the client that requested a change, for the audit trail: "TOKEN-NAME ADDRESS INTERFACE". It is
- * NULL for a change that the server makes itself. The size includes the NUL. */
-#define ACTOR_MAX       120
-#define ACTOR_ANONYMOUS "anonymous" /* The token name of a client without a token. */
-
-/* Copies the name of the actor's token to `out`, and returns `out`. The name is ACTOR_ANONYMOUS for a client without a
- * token, and "" if `actor` is NULL or "". */
-static inline char *actor_token(const char *actor, char out[ACTOR_MAX])
-{
-    if (actor == NULL)
-        actor = "";
-    size_t len = MIN(strcspn(actor, " "), ACTOR_MAX - 1);
-    memcpy(out, actor, len);
-    out[len] = '\0';
-    return out;
-}
-
-/* Returns whether a result of actor_token tells its client from others. On an open server, none does. */
-static inline bool actor_token_is_named(const char *token)
-{
-    return token[0] != '\0' && strcmp(token, ACTOR_ANONYMOUS) != 0;
 }
 
 enum store_op_kind {
@@ -154,7 +131,7 @@ struct store_op {
     bool has_lost_address; /* See instance_has_lost_address. */
     /* For STORE_DELETE and STORE_SYNC: no put of the instance that is already in flight may commit after this. */
     bool is_deregistration;
-    const char *actor;
+    const struct actor *actor;
     struct check_report report; /* For STORE_PROXY. Its status is CHECK_NONE for a RENEW. */
     /* The checks of an instance that became unhealthy, so that other nodes can show the reason. Otherwise NULL. */
     const struct instance_checks *checks;
@@ -183,7 +160,7 @@ struct store_record {
     bool has_passed;       /* The value of instance->has_passed on the writing node. */
     bool has_failed_since; /* The overlay overrides `state` with STATE_CRITICAL. */
     bool is_relayed;       /* A peer has passed it on, so it is recent even if this node is paused. */
-    const char *actor;
+    const struct actor *actor;
     const char *health_reason; /* Check failure reported by the owning node, or NULL. */
 };
 

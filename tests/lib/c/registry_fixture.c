@@ -50,6 +50,13 @@ char *script_option(const struct words *w, const char *key, size_t n)
     return NULL;
 }
 
+const struct actor *script_actor(struct registry_fixture *w, const struct words *a)
+{
+    const char *text = script_option(a, "by", 0);
+    w->actor = actor_parse(text);
+    return text != NULL ? &w->actor : NULL;
+}
+
 uint64_t script_ms(const char *text)
 {
     uint64_t out;
@@ -113,7 +120,7 @@ static void print_change(struct registry_fixture *w, const struct effect *x)
     if (d != NULL && d->n_check_tags > 0)
         buf_printf(&w->out, " [%s]", spec_check_tags(d, tags));
     if (x->u.change.actor != NULL)
-        buf_printf(&w->out, ", by %s", x->u.change.actor);
+        buf_printf(&w->out, ", by %s", ACTOR_TEXT(x->u.change.actor));
     buf_printf(&w->out, "%s%s%s, revision %" PRIu64 "\n", x->u.change.is_quiet ? ", quietly" : "",
                x->u.change.is_removed ? ", gone" : "", x->u.change.is_service_removed ? ", service gone" : "",
                x->u.change.revision);
@@ -330,7 +337,7 @@ static void do_register(struct registry_fixture *w, const struct words *a)
     struct event ev = {.type = EVENT_REGISTER,
                        .request = ++w->next_request,
                        .service = a->at[1],
-                       .actor = script_option(a, "by", 0),
+                       .actor = script_actor(w, a),
                        .u.reg = {.spec = d,
                                  .session = script_number(script_option(a, "session", 0)),
                                  .is_imported = script_option(a, "imported", 0) != NULL}};
@@ -385,7 +392,7 @@ static void do_write(struct registry_fixture *w, const struct words *a)
 {
     const char *name = a->at[0];
     struct event ev = {.type = EVENT_RENEW, .request = ++w->next_request, .service = a->at[1], .id = a->at[2]};
-    ev.actor = script_option(a, "by", 0);
+    ev.actor = script_actor(w, a);
     ev.is_proxied = strcmp(a->at[a->n - 1], "passed") == 0;
     bool is_stopping = strcmp(a->at[a->n - 1], "stopping") == 0;
     must(a->n >= 3);

@@ -56,6 +56,7 @@ struct fake_store_op {
 struct registry_fixture {
     struct registry *registry;
     struct registry_options options;
+    struct actor actor; /* storage for script_actor */
     struct service_policy policy;
     struct service_section sections[REGISTRY_FIXTURE_SECTIONS];
     struct check_spec section_checks[REGISTRY_FIXTURE_SECTIONS];

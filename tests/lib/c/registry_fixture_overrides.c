@@ -26,7 +26,7 @@ void script_print_setting_op(struct registry_fixture *w, const struct store_op *
     buf_puts(&w->out, "store: setting ");
     print_setting(&w->out, op->setting);
     if (op->actor != NULL)
-        buf_printf(&w->out, ", by %s", op->actor);
+        buf_printf(&w->out, ", by %s", ACTOR_TEXT(op->actor));
     if (w->options.is_shared)
         buf_printf(&w->out, ", base %" PRIu64, op->base);
     buf_putc(&w->out, '\n');
@@ -40,7 +40,7 @@ void script_print_setting_change(struct registry_fixture *w, const struct settin
     buf_printf(&w->out, "%s ", override_event_name(&o, change->setting->value == NULL));
     print_setting(&w->out, change->setting);
     if (change->actor != NULL)
-        buf_printf(&w->out, ", by %s", change->actor);
+        buf_printf(&w->out, ", by %s", ACTOR_TEXT(change->actor));
     buf_printf(&w->out, "%s, revision %" PRIu64 "\n", change->is_quiet ? ", quietly" : "", change->revision);
 }
 
@@ -76,7 +76,7 @@ void script_override(struct registry_fixture *w, const struct words *a)
 {
     struct event ev = {.type = EVENT_OVERRIDE,
                        .request = ++w->next_request,
-                       .actor = script_option(a, "by", 0),
+                       .actor = script_actor(w, a),
                        .u.override = {.weight = script_option(a, "weight", 0),
                                       .priority = script_option(a, "priority", 0),
                                       .answer = script_option(a, "answer", 0),
@@ -139,7 +139,7 @@ void script_replicate_setting(struct registry_fixture *w, const struct words *a)
 {
     const struct registry_setting s = parse_setting(a);
     struct store_record rec = {
-        .setting = &s, .revision = script_number(script_option(a, "revision", 0)), .actor = script_option(a, "by", 0)};
+        .setting = &s, .revision = script_number(script_option(a, "revision", 0)), .actor = script_actor(w, a)};
     if (rec.revision == 0)
         rec.revision = registry_revision(w->registry) + 1;
     drop_conflicting_op(w, &rec);

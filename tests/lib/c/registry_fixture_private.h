@@ -14,6 +14,9 @@ struct words {
 
 /* Returns the value of the n-th argument (counted from 0) of the form key=value, or NULL if there is none. */
 char *script_option(const struct words *w, const char *key, size_t n);
+/* Returns the actor in by=, or NULL. It is valid until the next call. */
+const struct actor *script_actor(struct registry_fixture *w, const struct words *a);
+#define ACTOR_TEXT(a) actor_format(a, (char[ACTOR_TEXT_MAX]){0})
 uint64_t script_ms(const char *text);
 uint64_t script_number(const char *text);           /* Returns 0 if `text` is NULL. */
 enum instance_state script_state(const char *name); /* Returns STATE_NONE if `name` is NULL. */

@@ -87,7 +87,7 @@ static void do_replicate(struct registry_fixture *w, const struct words *a)
     bool is_instance = a->n > 4 && strchr(a->at[4], '=') == NULL;
     const char *revision = script_option(a, "revision", 0), *hold = script_option(a, "hold", 0);
     struct store_record rec = {.service = a->at[1],
-                               .actor = script_option(a, "by", 0),
+                               .actor = script_actor(w, a),
                                .id = a->at[2],
                                .spec = is_instance ? script_spec(w, a) : NULL,
                                .state = (uint8_t)script_state(script_option(a, "state", 0)),

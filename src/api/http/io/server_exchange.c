@@ -85,7 +85,7 @@ static void submit_event(struct exchange *x)
     update_rank(x, ev.type != EVENT_SYNC);
     x->id = ++h->last_id;
     ev.request = x->id;
-    ev.actor = x->call.access.actor;
+    ev.actor = &x->call.access.actor;
     map_insert(&h->pending, &x->node, x->id);
     core_event(h->core, &ev, h->server.time);
     http_event_release(&ev);

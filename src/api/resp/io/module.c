@@ -19,7 +19,7 @@
 struct pending_forget {
     char node[NODE_NAME_MAX + 1]; /* "" if there is none */
     uint64_t request, deadline_ms;
-    struct actor_fields actor;
+    struct actor actor;
 };
 
 struct protocol_state {
@@ -90,7 +90,7 @@ struct pending_flush {
     struct flush_request flush;
     struct protocol_state *protocol;
     uint64_t request;
-    struct actor_fields actor;
+    struct actor actor;
 };
 
 static void write_count(struct resp_writer *w, const void *arg)
@@ -112,7 +112,7 @@ static void on_flushed(struct flush_request *flush, uint64_t n_removed)
 }
 
 /* Queues a flush. Replies to `request` when it completes, or at once if memory runs out. */
-static void start_flush(void *self, const struct dns_name *domain, const char *actor, uint64_t request)
+static void start_flush(void *self, const struct dns_name *domain, const struct actor *actor, uint64_t request)
 {
     struct protocol_state *p = self;
     struct pending_flush *pending = malloc(sizeof(*pending));
@@ -122,17 +122,15 @@ static void start_flush(void *self, const struct dns_name *domain, const char *a
         protocol_server_reply(p->server, request, write_error, &e);
         return;
     }
-    *pending = (struct pending_flush){.flush = {.domain = *domain, .on_done = on_flushed},
-                                      .protocol = p,
-                                      .request = request,
-                                      .actor = actor_split(actor)};
+    *pending = (struct pending_flush){
+        .flush = {.domain = *domain, .on_done = on_flushed}, .protocol = p, .request = request, .actor = *actor};
     flusher_submit(p->deps.flusher, &pending->flush);
 }
 
 /* ── FORGET ── */
 
 /* Queues the write. Replies to `request` at once if that fails, and otherwise in continue_forget. */
-static void start_forget(void *self, const char *node, const char *actor, uint64_t request)
+static void start_forget(void *self, const char *node, const struct actor *actor, uint64_t request)
 {
     struct protocol_state *p = self;
     const struct command_cluster *cluster = p->deps.cluster;
@@ -147,7 +145,7 @@ static void start_forget(void *self, const char *node, const char *actor, uint64
         return;
     }
     p->forget = (struct pending_forget){
-        .request = request, .deadline_ms = p->deps.time->mono_ms + FORGET_TIMEOUT_MS, .actor = actor_split(actor)};
+        .request = request, .deadline_ms = p->deps.time->mono_ms + FORGET_TIMEOUT_MS, .actor = *actor};
     snprintf(p->forget.node, sizeof(p->forget.node), "%s", node);
 }
 

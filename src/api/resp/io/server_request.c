@@ -125,9 +125,9 @@ static void run_task(struct conn *c, enum command_outcome outcome, const struct 
     else if (outcome == COMMAND_TEST)
         tasks->test(tasks->arg, call->argv[2].text, request_number(c, seq));
     else if (outcome == COMMAND_FORGET)
-        tasks->forget(tasks->arg, call->argv[1].text, c->client.access.actor, request_number(c, seq));
+        tasks->forget(tasks->arg, call->argv[1].text, &c->client.access.actor, request_number(c, seq));
     else
-        tasks->flush(tasks->arg, &call->domain, c->client.access.actor, request_number(c, seq));
+        tasks->flush(tasks->arg, &call->domain, &c->client.access.actor, request_number(c, seq));
 }
 
 /* Counts an authentication failure if the last request caused one. Logs at most one failure per second for the whole

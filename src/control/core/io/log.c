@@ -42,7 +42,12 @@ static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_M
     return effect_health_reason(x, out);
 }
 
-static void log_state(const struct effect *x, struct actor_fields by)
+static struct actor actor_or_empty(const struct actor *a)
+{
+    return a != NULL ? *a : (struct actor){.token = ""};
+}
+
+static void log_state(const struct effect *x, struct actor by)
 {
     char reason[CHECKS_REASON_MAX];
     log_event(LOG_LEVEL_INFO, change_kind_name(CHANGE_STATE), "service", x->u.change.service->name, "id",
@@ -51,7 +56,7 @@ static void log_state(const struct effect *x, struct actor_fields by)
 }
 
 /* Logs a change of the tags that come from passing checks, and also the change of state if there is one. */
-static void log_tags(const struct effect *x, struct actor_fields by)
+static void log_tags(const struct effect *x, struct actor by)
 {
     char before[CHECK_TAGS_SIZE], after[CHECK_TAGS_SIZE];
     log_event(LOG_LEVEL_INFO, change_kind_name(CHANGE_TAGS), "service", x->u.change.service->name, "id",
@@ -98,7 +103,7 @@ static void log_protection(enum change_kind kind, const struct service *s)
 /* Charges a change to the token that made it, or else to the one that registered the instance. Administrators often
  * deploy many services with one token, so their instances are charged by service. `d` may be NULL. Returns false if the
  * change must not be logged. */
-static bool admit_change(const char *service, const struct instance_spec *d, const struct actor_fields *by)
+static bool admit_change(const char *service, const struct instance_spec *d, const struct actor *by)
 {
     if (d != NULL && spec_token(d) == NULL)
         return log_admit("service", service);
@@ -115,7 +120,7 @@ static void log_override(const struct setting_change *change)
     struct override o;
     if (override_decode(change->setting, &o, NULL) != 0)
         return;
-    const struct actor_fields by = actor_split(change->actor);
+    const struct actor by = actor_or_empty(change->actor);
     if (o.target != OVERRIDE_HOST && !admit_change(o.service, NULL, &by))
         return;
     const char *event = setting_event_name(change->setting);
@@ -141,7 +146,7 @@ static void log_setting(const struct setting_change *change)
         log_override(change);
         return;
     }
-    const struct actor_fields by = actor_split(change->actor);
+    const struct actor by = actor_or_empty(change->actor);
     log_event(LOG_LEVEL_INFO, setting_event_name(change->setting), "name", change->setting->key, ACTOR_LOG(by), NULL);
 }
 
@@ -167,7 +172,7 @@ void core_log_change(void *arg, const struct effect *x)
     if (log_get_level() < LOG_LEVEL_INFO && x->u.change.instance != NULL)
         return;
     const struct instance_spec *d = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
-    const struct actor_fields by = actor_split(x->u.change.actor);
+    const struct actor by = actor_or_empty(x->u.change.actor);
     if (has_log_line(x) && !admit_change(s->name, d, &by))
         return;
     const char *service = x->u.change.service->name, *kind = change_kind_name(x->u.change.kind);

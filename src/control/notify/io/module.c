@@ -111,7 +111,7 @@ static void log_silence(const struct silence_request *request)
 {
     if (!log_admit("token", access_name(request->client)))
         return;
-    const struct actor_fields by = actor_split(request->client->actor);
+    const struct actor by = request->client->actor;
     log_event(LOG_LEVEL_INFO, "silenced", "service", request->service, "duration", request->duration, ACTOR_LOG(by),
               NULL);
 }

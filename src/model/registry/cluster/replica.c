@@ -212,8 +212,7 @@ static void update_apply(struct registry *r, const struct replica_update *c, uin
         e->pub.revision = 0;
     e->is_unsaved = false;
     e->retry_ms = 0;
-    if (rec->actor != NULL)
-        effects_set_actor(out, from, rec->actor);
+    effects_set_actor(out, from, rec->actor);
     replica_finish_write(r, out, from);
 }
 

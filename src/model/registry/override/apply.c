@@ -186,7 +186,8 @@ void override_update_flags(const struct registry *r, struct entry *e)
     i->is_host_drained = find_drain(i) != NULL;
 }
 
-int override_refresh(struct registry *r, struct entry *e, const char *actor, uint64_t now_ms, struct effects *out)
+int override_refresh(struct registry *r, struct entry *e, const struct actor *actor, uint64_t now_ms,
+                     struct effects *out)
 {
     int rc = effects_reserve(out, 2, 0);
     if (rc != 0)
@@ -221,7 +222,7 @@ static bool needs_refresh(const struct registry *r, const struct entry *e)
 }
 
 /* Applies the changed overrides and host drains to the service's instances. After ERR_NOMEM it can be called again. */
-static int refresh_instances(struct registry *r, struct service_entry *s, const char *actor, uint64_t now_ms,
+static int refresh_instances(struct registry *r, struct service_entry *s, const struct actor *actor, uint64_t now_ms,
                              struct effects *out)
 {
     if (!s->is_override_dirty && r->n_dirty_hosts == 0)
@@ -251,7 +252,7 @@ static int refresh_answer(struct registry *r, struct service_entry *s, struct ef
     return 0;
 }
 
-int overrides_apply(struct registry *r, const char *actor, uint64_t now_ms, struct effects *out)
+int overrides_apply(struct registry *r, const struct actor *actor, uint64_t now_ms, struct effects *out)
 {
     if (!r->is_override_dirty)
         return 0;

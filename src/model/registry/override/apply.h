@@ -2,6 +2,7 @@
 #ifndef MODEL_REGISTRY_OVERRIDE_APPLY_H
 #define MODEL_REGISTRY_OVERRIDE_APPLY_H
 
+#include "model/registry/actor.h"
 #include "model/registry/entry.h"
 #include "model/registry/setting/write.h"
 
@@ -17,7 +18,8 @@ int override_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
 void override_update_flags(const struct registry *r, struct entry *e);
 /* Applies the overrides and host drains to one registered instance. If its drain or its override has changed, it
  * reports the change under a new revision and may end protection mode. `actor` may be NULL. Returns 0 or ERR_NOMEM. */
-int override_refresh(struct registry *r, struct entry *e, const char *actor, uint64_t now_ms, struct effects *out);
+int override_refresh(struct registry *r, struct entry *e, const struct actor *actor, uint64_t now_ms,
+                     struct effects *out);
 /* Marks the target of an override that has been changed or deleted, for the next overrides_apply. */
 void override_mark_target(struct registry *r, const struct override *o);
 

@@ -117,10 +117,9 @@ static int check_limits(const struct registry *r, const struct override *o, stru
  * they need the right to write all services. */
 static void charge_token(const struct event *ev, struct override *o)
 {
-    char token[ACTOR_MAX];
     if (o->target == OVERRIDE_HOST || ev->u.override.is_forced)
         return;
-    snprintf(o->token, sizeof(o->token), "%.*s", (int)sizeof(o->token) - 1, actor_token(ev->actor, token));
+    snprintf(o->token, sizeof(o->token), "%s", actor_token(ev->actor));
 }
 
 /* Validates the request, and builds the setting to write. It points into `buffers`. */

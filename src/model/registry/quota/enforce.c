@@ -30,11 +30,10 @@ void registry_set_quotas(struct registry *r, quota_lookup_fn *fn, void *arg)
     r->accounts.lookup_arg = arg;
 }
 
-/* Returns false if the actor, which may be NULL or "", has no quota, or if there is no memory for its account. */
-static bool find_writer(struct registry *r, const char *actor, struct quota_holder *out)
+/* Returns false if the actor, which may be NULL or empty, has no quota, or if there is no memory for its account. */
+static bool find_writer(struct registry *r, const struct actor *actor, struct quota_holder *out)
 {
-    char token[ACTOR_MAX];
-    actor_token(actor, token);
+    const char *token = actor_token(actor);
     if (token[0] == '\0' || !accounts_quota(&r->accounts, token, &out->quota))
         return false;
     out->account = account_get(&r->accounts, token);
@@ -94,21 +93,21 @@ static void fill(const struct quota_holder *w, uint64_t bytes, uint64_t now_ms)
     w->account->written_bytes += bytes;
 }
 
-void quota_count_write(struct registry *r, const char *actor, const struct instance_spec *spec, uint64_t now_ms)
+void quota_count_write(struct registry *r, const struct actor *actor, const struct instance_spec *spec, uint64_t now_ms)
 {
     struct quota_holder w;
     if (find_writer(r, actor, &w))
         fill(&w, storage_of_record(spec), now_ms);
 }
 
-void quota_count_value(struct registry *r, const char *actor, size_t len, uint64_t now_ms)
+void quota_count_value(struct registry *r, const struct actor *actor, size_t len, uint64_t now_ms)
 {
     struct quota_holder w;
     if (find_writer(r, actor, &w))
         fill(&w, RECORD_BYTES + len, now_ms);
 }
 
-int quota_admit_change(struct registry *r, const char *actor, uint64_t now_ms, struct err *x)
+int quota_admit_change(struct registry *r, const struct actor *actor, uint64_t now_ms, struct err *x)
 {
     struct quota_holder w;
     if (!find_writer(r, actor, &w))
@@ -116,7 +115,7 @@ int quota_admit_change(struct registry *r, const char *actor, uint64_t now_ms, s
     return check_rate(&w, CHANGE_BURSTS, now_ms, x);
 }
 
-int quota_admit_recovery(struct registry *r, const char *actor, uint64_t now_ms, struct err *x)
+int quota_admit_recovery(struct registry *r, const struct actor *actor, uint64_t now_ms, struct err *x)
 {
     struct quota_holder w;
     if (!find_writer(r, actor, &w))
@@ -254,7 +253,7 @@ static int check_storage(struct registry *r, const struct quota_holder *w, const
 int quota_admit_registration(struct registry *r, const struct op *op, uint64_t now_ms, struct err *x)
 {
     struct quota_holder w;
-    if (!find_writer(r, op->actor, &w) || is_renewal(op))
+    if (!find_writer(r, &op->actor, &w) || is_renewal(op))
         return 0;
     uint64_t storage_limit = w.quota.storage_bytes;
     unsigned n_bursts = CHANGE_BURSTS;
@@ -271,7 +270,7 @@ int quota_admit_registration(struct registry *r, const struct op *op, uint64_t n
 int quota_admit_waiting(struct registry *r, struct op *op, uint64_t now_ms, struct err *x)
 {
     struct quota_holder w;
-    if (!find_writer(r, op->actor, &w))
+    if (!find_writer(r, &op->actor, &w))
         return 0;
     if (is_renewal(op)) {
         spec_unref(op->spec);
@@ -304,7 +303,7 @@ void quota_reserve(struct registry *r, struct op *op)
     struct quota_holder w;
     if (op->cause == OP_STATE)
         reserve_health(r, op);
-    if (!find_writer(r, op->actor, &w) || !is_requested_change(op))
+    if (!find_writer(r, &op->actor, &w) || !is_requested_change(op))
         return;
     const struct instance_spec *spec = op->spec != NULL ? op->spec : e->pub.spec;
     held->writer = w.account;

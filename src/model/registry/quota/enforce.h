@@ -7,6 +7,7 @@
 #ifndef MODEL_REGISTRY_QUOTA_ENFORCE_H
 #define MODEL_REGISTRY_QUOTA_ENFORCE_H
 
+#include "model/registry/actor.h"
 #include "model/registry/quota/account.h"
 
 struct entry;
@@ -35,7 +36,8 @@ void quota_unreserve(struct registry *r, struct op *op);
 /* Counts the reserved write of an operation that has committed. */
 void quota_commit(struct registry *r, const struct op *op, uint64_t now_ms);
 /* Counts another node's write of an instance towards the rate of its actor. */
-void quota_count_write(struct registry *r, const char *actor, const struct instance_spec *spec, uint64_t now_ms);
+void quota_count_write(struct registry *r, const struct actor *actor, const struct instance_spec *spec,
+                       uint64_t now_ms);
 
 /* Counts the write of a new health state or of new check tags, at any node, towards the rate of the author. */
 void quota_count_health(struct registry *r, const struct instance_spec *spec, uint64_t now_ms);

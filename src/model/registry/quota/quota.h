@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "model/registry/actor.h"
 
 #define QUOTA_STORAGE_DEFAULT (UINT64_C(96) * 1024 * 1024)
 #define QUOTA_RATE_DEFAULT    (UINT64_C(100) * 1024)
@@ -28,11 +29,11 @@ void registry_set_quotas(struct registry *r, quota_lookup_fn *fn, void *arg);
 
 /* These functions return 0, or count a refusal and return ERR_QUOTA. `actor` may be NULL. */
 /* For a change that can wait, such as an override or a silence. */
-int quota_admit_change(struct registry *r, const char *actor, uint64_t now_ms, struct err *x) MUST_CHECK;
+int quota_admit_change(struct registry *r, const struct actor *actor, uint64_t now_ms, struct err *x) MUST_CHECK;
 /* For the end of a drain, override or silence, or a better check status. These may use a second burst. */
-int quota_admit_recovery(struct registry *r, const char *actor, uint64_t now_ms, struct err *x) MUST_CHECK;
+int quota_admit_recovery(struct registry *r, const struct actor *actor, uint64_t now_ms, struct err *x) MUST_CHECK;
 
 /* Counts the write of a setting or a silence of `len` bytes towards the rate of its actor, which may be NULL. */
-void quota_count_value(struct registry *r, const char *actor, size_t len, uint64_t now_ms);
+void quota_count_value(struct registry *r, const struct actor *actor, size_t len, uint64_t now_ms);
 
 #endif

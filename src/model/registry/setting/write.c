@@ -46,7 +46,7 @@ struct setting_write {
     unsigned n_conflicts;
     bool is_rewrite;   /* No client has requested it: the store has lost the setting. */
     bool is_overtaken; /* The key has got another value since the request. */
-    char actor[ACTOR_MAX];
+    struct actor actor;
 };
 
 /* ── the queue of a key ── */
@@ -187,8 +187,8 @@ static void send_write(struct registry *r, struct setting_write *w, struct regis
                             .setting = s,
                             .revision = r->revision,
                             .base = w->entry->revision};
-    if (w->actor[0] != '\0')
-        op->actor = w->actor;
+    if (w->actor.token[0] != '\0')
+        op->actor = &w->actor;
 }
 
 /* Starts the oldest write of its key by sending it to the store. If it must be refused, or would change
@@ -254,7 +254,7 @@ int setting_submit(struct registry *r, const struct event *ev, const struct regi
         return ERR_NOMEM;
     w->request = ev->request;
     if (ev->actor != NULL)
-        snprintf(w->actor, sizeof(w->actor), "%s", ev->actor);
+        w->actor = *ev->actor;
     return start_if_oldest(r, w, now_ms, out);
 }
 
@@ -280,9 +280,9 @@ static void install(struct registry *r, struct setting_entry *e, struct registry
 }
 
 /* Applies a write that the store has committed at `revision`, which is 0 if the store has no revisions. Reports it
- * unless the value stays the same. Takes ownership of `s`. `actor` may be "". */
+ * unless the value stays the same. Takes ownership of `s`. `actor` may be NULL. */
 static void apply_commit(struct registry *r, struct setting_entry *e, struct registry_setting *s, uint64_t revision,
-                         const char *actor, struct effects *out)
+                         const struct actor *actor, struct effects *out)
 {
     if (r->options.is_shared)
         replica_advance_revision(r, revision);
@@ -326,8 +326,8 @@ static int complete_write(struct registry *r, const struct store_update *update,
         bool is_deletion = committed->value == NULL;
         map_remove(&r->settings.in_flight, &w->node);
         w->sent = NULL;
-        quota_count_value(r, w->actor, committed->len, now_ms);
-        apply_commit(r, e, committed, update->revision, w->actor, out);
+        quota_count_value(r, &w->actor, committed->len, now_ms);
+        apply_commit(r, e, committed, update->revision, &w->actor, out);
         acknowledge(r, w, now_ms, out)->u.reply.removed = is_deletion;
     } else {
         r->counts.store_failures++;
@@ -393,7 +393,7 @@ static int handle_replicated(struct registry *r, const struct store_record *rec,
     }
     handle_conflict(r, e);
     quota_count_value(r, rec->actor, s->len, now_ms);
-    apply_commit(r, e, copy, rec->revision, rec->actor != NULL ? rec->actor : "", out);
+    apply_commit(r, e, copy, rec->revision, rec->actor, out);
     start_queued(r, e, now_ms, out);
     return 0;
 }

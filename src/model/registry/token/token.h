@@ -13,9 +13,9 @@
 
 #include <stdint.h>
 
+#include "model/registry/actor.h"
 #include "model/registry/setting/setting.h"
 
-#define TOKEN_NAME_MAX     63
 #define TOKEN_HASH_LEN     64 /* lower-case hexadecimal digits */
 #define TOKEN_RIGHTS_MAX   1024
 #define TOKEN_ENDED_MAX    32 /* earlier secrets that a name remembers */

@@ -275,7 +275,7 @@ void op_apply(struct registry *r, struct op *op, const struct store_update *upda
 {
     size_t from = out->n;
     appliers[op->kind](r, op, update, now_ms, out);
-    effects_set_actor(out, from, op->actor);
+    effects_set_actor(out, from, &op->actor);
 }
 
 void op_write_state(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)

@@ -24,7 +24,7 @@ int op_new(enum op_cause cause, struct entry *e, const struct event *request, st
     if (request != NULL)
         op->request = request->request;
     if (request != NULL && request->actor != NULL)
-        memcpy(op->actor, request->actor, strnlen(request->actor, ACTOR_MAX - 1));
+        op->actor = *request->actor;
     list_init(&op->link);
     list_init(&op->waiting);
     *out = op;
@@ -53,7 +53,7 @@ void op_clear(struct registry *r, struct op *op)
     op->request = op->hold_ms = 0;
     op->has_crashed = false;
     op->requested_drain = 0;
-    op->actor[0] = '\0';
+    op->actor.token[0] = '\0';
 }
 
 struct op *op_pop_waiting(struct op *op)
@@ -152,8 +152,8 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
     to->reason = (uint8_t)removal_kind(op);
     to->is_deregistration = op->cause == OP_DEREGISTER;
     to->has_passed = keeps_history && (i->has_passed || instance_state_is_served(op->state));
-    if (op->actor[0] != '\0')
-        to->actor = op->actor;
+    if (op->actor.token[0] != '\0')
+        to->actor = &op->actor;
     to->report = op->report;
     to->has_lost_address = instance_has_lost_address(i, to->spec);
     to->prefers_takeover = op->kind == STORE_PROXY && is_timed_renewal(op);

@@ -9,6 +9,7 @@
 #ifndef MODEL_REGISTRY_WRITE_OP_H
 #define MODEL_REGISTRY_WRITE_OP_H
 
+#include "model/registry/actor.h"
 #include "model/registry/entry.h"
 #include "model/registry/quota/enforce.h"
 
@@ -45,7 +46,7 @@ struct op {
     uint32_t n_waiting;
     struct entry *entry; /* NULL for OP_SYNC. */
     enum op_cause cause;
-    char actor[ACTOR_MAX]; /* Empty unless a client requested the operation. */
+    struct actor actor; /* Empty unless a client requested the operation. */
     uint64_t request;
     enum instance_state state; /* The state to write, together with drains. */
     uint8_t drains;            /* enum drain */

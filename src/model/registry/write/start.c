@@ -227,7 +227,7 @@ static int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struc
         return 0;
     }
     struct err x;
-    if (op->requested_drain == 0 && quota_admit_recovery(r, op->actor, now_ms, &x) != 0)
+    if (op->requested_drain == 0 && quota_admit_recovery(r, &op->actor, now_ms, &x) != 0)
         return reject(r, op, &x, out);
     write_drains(r, op, now_ms, out);
     return 0;
@@ -241,7 +241,7 @@ static int report_start(struct registry *r, struct op *op, uint64_t now_ms, stru
     struct err x;
     if (report_validate(op, &x) != 0)
         return reject(r, op, &x, out);
-    if (report_is_recovery(op) && quota_admit_recovery(r, op->actor, now_ms, &x) != 0)
+    if (report_is_recovery(op) && quota_admit_recovery(r, &op->actor, now_ms, &x) != 0)
         return reject(r, op, &x, out);
     int rc = report_apply_with_tags(r, op, now_ms);
     if (rc != 0)

@@ -265,7 +265,8 @@ static void record(struct changelog *c, const char *service, const char *actor, 
 
     assert_int_equal(spec_new(&in, &spec_default_limits, &i.spec, NULL), 0);
     struct effect x = change_of(&s, &i, revision);
-    x.u.change.actor = actor;
+    const struct actor by = actor_parse(actor);
+    x.u.change.actor = actor != NULL ? &by : NULL;
     changelog_record(c, &x, 1);
     assert_int_equal(i.spec->refs, 1); /* The log must not keep a spec, which can be large. */
     spec_unref(i.spec);

@@ -164,7 +164,7 @@ const char *registry_file(const struct registry *r, const struct instance *i)
     return w.file;
 }
 
-int overrides_apply(struct registry *r, const char *actor, uint64_t now_ms, struct effects *out)
+int overrides_apply(struct registry *r, const struct actor *actor, uint64_t now_ms, struct effects *out)
 {
     return 0;
 }

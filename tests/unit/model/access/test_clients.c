@@ -128,16 +128,17 @@ static void actor_names_the_token_the_address_and_the_interface(void **state)
 {
     struct access_tokens *t = build(TOKENS, NULL, NULL);
     struct access_client c = login(t, APP);
-    assert_string_equal(c.actor, "app 192.0.2.1 resp");
-    struct actor_fields fields = actor_split(c.actor);
+    char text[ACTOR_TEXT_MAX];
+    assert_string_equal(actor_format(&c.actor, text), "app 192.0.2.1 resp");
+    struct actor fields = actor_parse(text);
     assert_string_equal(fields.token, "app");
     assert_string_equal(fields.client, "192.0.2.1");
     assert_string_equal(fields.interface, "resp");
     c.is_http = true;
     access_login(&c, t, NULL);
-    assert_string_equal(c.actor, "anonymous 192.0.2.1 http");
-    assert_string_equal(actor_split("app").client, "");
-    assert_string_equal(actor_split(NULL).token, "");
+    assert_string_equal(actor_format(&c.actor, text), "anonymous 192.0.2.1 http");
+    assert_string_equal(actor_parse("app").client, "");
+    assert_string_equal(actor_parse(NULL).token, "");
     access_tokens_free(t);
 }
 

@@ -474,7 +474,8 @@ static void changelog_keeps_a_copy_of_a_setting(void **state)
     long live = heap_live();
     assert_int_equal(changelog_new(4, 100, &log), 0);
     const struct registry_setting s = stored("instance/web/a", "weight 2\n");
-    struct effect x = {.type = EFFECT_SETTING, .u.setting = {.setting = &s, .actor = "ops", .revision = 101}};
+    struct effect x = {.type = EFFECT_SETTING,
+                       .u.setting = {.setting = &s, .actor = &(struct actor){.token = "ops"}, .revision = 101}};
     changelog_record(log, &x, 5);
     const struct change *c = changelog_after(log, 100);
     assert_true(c->revision == 101 && c->wall_us == 5 && c->setting != &s && c->setting->len == s.len);
