@@ -11,6 +11,7 @@
 #include "agent/local.h"
 #include "base/clock.h"
 #include "base/hash.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 
 #define PROBES_MAX   512 /* concurrent probes, within the usual limit of 1024 descriptors */
@@ -267,8 +268,7 @@ static void install(struct source_group *g, struct local_instance *i)
     if (i->registered != NULL)
         manifest_crashes_remove(&v->crashes, registered_key(i));
     i->group = g;
-    list_remove(&i->link);
-    list_push(&g->instances, &i->link);
+    list_move(&g->instances, &i->link);
     map_insert(&v->instances, &i->node, key);
     schedule(v, i);
     v->has_changed = true;
@@ -365,8 +365,8 @@ static void fill_reports(const struct inventory *v, const struct local_instance 
     for (size_t k = 0; checks != NULL && k < checks->n; k++) {
         const struct check_state *state = &checks->states[k];
         struct manifest_report *report = &item->reports[local_stated_index(i, k)];
-        set_report(report, reported_status(state), state->output.text);
-        report->public_len = state->output.public_len;
+        set_report(report, reported_status(state), state->output);
+        report->public_len = state->public_len;
         if (report->status == CHECK_CRITICAL)
             report->failure = state->kind;
         item->awaits_result |= report->status == CHECK_NONE;
@@ -406,7 +406,7 @@ void inventory_set_address(struct inventory *v, const char *address)
     static const char digits[] = "0123456789bcdfghjklmnpqrstvwxyza"; /* Few vowels make few words. */
     if (strcmp(v->host.address, address) == 0)
         return;
-    snprintf(v->host.address, sizeof(v->host.address), "%s", address);
+    CSTR_COPY(v->host.address, address);
     uint64_t hash = hash_bytes(address, strlen(address), v->options.identity);
     for (size_t k = 0; k < AGENT_SUFFIX_LEN; k++, hash /= strlen(digits))
         v->host.suffix[k] = digits[hash % strlen(digits)];
@@ -422,7 +422,7 @@ struct inventory *inventory_new(const struct inventory_options *o, uint64_t now_
                                                    .is_partial = true};
     struct inventory *v = xmalloc(sizeof(*v));
     *v = (struct inventory){.options = *o, .now_ms = now_ms};
-    snprintf(v->host.name, sizeof(v->host.name), "%s", o->host_name);
+    CSTR_COPY(v->host.name, o->host_name);
     list_init(&v->sources);
     effects_init(&v->effects);
     xmap_init(&v->instances);

@@ -34,6 +34,7 @@ libbase_a_SOURCES = \
 	src/base/rcu_retire.h \
 	src/base/rng.h \
 	src/base/text/ascii.h \
+	src/base/text/cstr.h \
 	src/base/text/host_port.c \
 	src/base/text/host_port.h \
 	src/base/text/nearest.c \

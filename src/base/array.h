@@ -1,9 +1,12 @@
-/* Growth of arrays on the heap. */
+/* The length of fixed arrays, and the growth of arrays on the heap. */
 #ifndef BASE_ARRAY_H
 #define BASE_ARRAY_H
 
 #include <stdint.h>
 #include <stdlib.h>
+
+/* The number of elements. The compiler warns if `array` is a pointer. */
+#define ARRAY_LEN(array) (sizeof(array) / sizeof((array)[0]))
 
 /* Makes room for one more item of `size` bytes in an array that holds `n`. The capacity starts at `first_cap` and
  * doubles. Returns the array, which may have moved, or NULL if allocation fails; `items` and `*cap` then stay valid. */

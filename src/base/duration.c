@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/text/ascii.h"
 #include "base/text/number.h"
 
@@ -19,7 +20,7 @@ static const struct duration_unit {
 };
 #define COMPONENT_DIGITS_MAX 8
 #define COMPOUND_LEN_MAX     63 /* Together, these keep the sum from overflowing. */
-#define N_UNITS              (sizeof(duration_units) / sizeof(duration_units[0]))
+#define N_UNITS              ARRAY_LEN(duration_units)
 
 /* Returns the milliseconds in a unit, or 0 if it is unknown. An empty name means seconds. */
 static uint64_t unit_ms(const char *name)
@@ -95,7 +96,7 @@ static const char *parse_component(const char *at, uint64_t *us)
     }
     if (digits == 0)
         return NULL;
-    for (size_t i = 0; i < sizeof(units) / sizeof(units[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(units); i++) {
         size_t len = strlen(units[i].name);
         if (strncmp(at, units[i].name, len) == 0) {
             *us += whole * units[i].us / scale;

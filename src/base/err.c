@@ -54,3 +54,8 @@ const char *err_prefix(int code)
         return "UNAVAILABLE";
     }
 }
+
+int err_set_code(struct err *e, int code)
+{
+    return err_set(e, code, "%s", err_string(code));
+}

@@ -44,6 +44,9 @@ struct err {
 /* Writes `code` and the formatted text to `e` (may be NULL) and returns `code`. */
 int err_set(struct err *e, int code, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
+/* Like err_set, with the generic message of `code`. */
+int err_set_code(struct err *e, int code);
+
 /* Returns the generic message for an error code. Never returns NULL. */
 const char *err_string(int code);
 

@@ -122,12 +122,9 @@ struct list *fair_peek(const struct fair_queue *q)
 static void end_turn(struct fair_share *s, struct list *item)
 {
     fair_remove(s, item);
-    for (; s->parent != NULL; s = s->parent) {
-        if (!list_is_empty(&s->waiting)) {
-            list_remove(&s->turn);
-            list_push(&s->parent->waiting, &s->turn);
-        }
-    }
+    for (; s->parent != NULL; s = s->parent)
+        if (!list_is_empty(&s->waiting))
+            list_move(&s->parent->waiting, &s->turn);
 }
 
 void fair_start(struct fair_share *s, struct list *item)
@@ -198,8 +195,7 @@ struct fair_share *fair_largest(struct fair_queue *q)
         struct fair_share *service = CONTAINER_OF(largest->children.next, struct fair_share, sibling);
         if (service->running >= average)
             return service;
-        list_remove(&service->sibling);
-        list_push(&largest->children, &service->sibling);
+        list_move(&largest->children, &service->sibling);
     }
 }
 

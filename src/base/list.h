@@ -46,6 +46,13 @@ static inline void list_remove(struct list *node)
     list_init(node);
 }
 
+/* Moves a node from its list, if any, to the tail of `head`. */
+static inline void list_move(struct list *head, struct list *node)
+{
+    list_remove(node);
+    list_push(head, node);
+}
+
 /* Moves all nodes of `from` to the tail of `to`, leaving `from` empty. */
 static inline void list_splice(struct list *to, struct list *from)
 {
@@ -73,5 +80,9 @@ static inline void *list_entry(const struct list *head, struct list *node, size_
     for (type *item = list_entry(head, (head)->next, offsetof(type, member)), *item##_next;                            \
          item != NULL && (item##_next = list_entry(head, item->member.next, offsetof(type, member)), 1);               \
          item = item##_next)
+/* Declares `type *item` and runs the body with the first entry until the list is empty. The body must remove that entry
+ * or leave the loop, and may change the list in any other way. */
+#define LIST_WHILE_FIRST(type, item, head, member)                                                                     \
+    for (type * item; (item = list_entry(head, (head)->next, offsetof(type, member))) != NULL;)
 
 #endif

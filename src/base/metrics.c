@@ -30,7 +30,7 @@ void metric_field(struct metric_sink *sink, const char *key, const char *fmt, ..
     char value[ERR_TEXT_MAX];
     va_list args;
     va_start(args, fmt);
-    (void)vsnprintf(value, sizeof(value), fmt, args);
+    vsnprintf(value, sizeof(value), fmt, args);
     va_end(args);
     const char *placeholder_end = strchr(sink->name, '>');
     buf_append(sink->out, sink->name, strcspn(sink->name, "<"));
@@ -76,7 +76,7 @@ static void write_histogram(struct metric_sink *sink, const struct metric_histog
     for (size_t i = 0; i < h->n_buckets; i++) {
         char bound[16] = "+Inf";
         if (i + 1 < h->n_buckets)
-            (void)snprintf(bound, sizeof(bound), "%g", h->bounds_ms[i] / 1e3);
+            snprintf(bound, sizeof(bound), "%g", h->bounds_ms[i] / 1e3);
         count += h->counts[i];
         buf_printf(sink->out, "%s_bucket{le=\"%s\"} %" PRIu64 "\n", sink->name, bound, count);
     }

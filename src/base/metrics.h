@@ -13,6 +13,7 @@
 #ifndef BASE_METRICS_H
 #define BASE_METRICS_H
 
+#include "base/array.h"
 #include "base/buf.h"
 
 /* The sections of INFO, in output order. Features can therefore be collected in any order. */
@@ -54,7 +55,7 @@ enum metric_kind { METRIC_NO_MEMBER, METRIC_U64, METRIC_BOOL, METRIC_TEXT, METRI
     .kind = _Generic(&((type *)NULL)->member, uint64_t *: METRIC_U64, _Atomic uint64_t *: METRIC_U64,                  \
                      bool *: METRIC_BOOL, const char **: METRIC_TEXT, struct metric_histogram *: METRIC_HISTOGRAM)
 #define METRIC_FAMILY .kind = METRIC_NO_MEMBER
-#define METRIC_TABLE(section, rows) {section, rows, sizeof(rows) / sizeof((rows)[0])}
+#define METRIC_TABLE(section, rows) {section, rows, ARRAY_LEN(rows)}
 /* clang-format on */
 
 struct metric_sink;

@@ -16,8 +16,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "cli/cli.h"
 #include "cli/signals.h"
+#include "cli/cli.h"
 
 #define STATUS_NOT_FOUND 127 /* these exit codes follow the shell's conventions */
 #define STATUS_NOT_RUN   126

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
@@ -75,11 +76,11 @@ bool cluster_summary_add(struct cluster_summary *f, const char *name, const char
     else if (strcmp(name, "compact_seconds") == 0)
         f->compact_s = (long long)number_at_start(value);
     else if (strcmp(name, "compaction_failing") == 0)
-        snprintf(f->compaction_error, sizeof(f->compaction_error), "%s", value);
+        CSTR_COPY(f->compaction_error, value);
     else if (strcmp(name, "relay") == 0)
-        snprintf(f->relay, sizeof(f->relay), "%s", value);
+        CSTR_COPY(f->relay, value);
     else if (strcmp(name, "partition") == 0)
-        snprintf(f->partition, sizeof(f->partition), "%s", value);
+        CSTR_COPY(f->partition, value);
     return strcmp(name, "nodes") == 0 || strcmp(name, "members") == 0; /* the lengths of the lists */
 }
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "client/cmdline/screen.h"
 #include "platform/sys/sd_notify.h"
 
@@ -78,7 +79,7 @@ static void on_outcome(struct lease_client *c, struct lease *l, enum lease_outco
     else if (outcome == OUTCOME_DRAINED && reply->number > 0)
         k->safe_ms = clock_mono_ms() + (uint64_t)reply->number * 1000;
     else if (reply->type == REPLY_ERROR && outcome != OUTCOME_IGNORED)
-        snprintf(k->error_reply, sizeof(k->error_reply), "%s", reply->text);
+        CSTR_COPY(k->error_reply, reply->text);
 }
 
 void keepalive_init(struct keepalive *k, struct cli *cli, const struct registration *r, FILE *messages)
@@ -106,7 +107,7 @@ static int retry_later(struct keepalive *k, const char *reason)
         (void)cli_fail(CLI_UNREACHABLE, "%s; retrying", reason);
         set_unit_status(was_registered(k) ? "NOT RENEWED:" : "NOT REGISTERED:", reason);
     }
-    snprintf(k->reason, sizeof(k->reason), "%s", reason);
+    CSTR_COPY(k->reason, reason);
     lease_client_back_off(&k->client);
     return CLI_OK;
 }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/xalloc.h"
 #include "client/cmdline/screen.h"
 
@@ -170,7 +171,7 @@ void override_print_event(const struct reply *event, struct buf *out)
         buf_putc(out, ' ');
         screen_text(out, reply_field_text(event, "id", "?"));
     }
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         char number[NUMBER_TEXT_SIZE];
         const char *value = reply_field_text(event, names[i], number_field(event, names[i], number));
         if (value == NULL || value[0] == '\0')
@@ -183,7 +184,7 @@ void override_print_event(const struct reply *event, struct buf *out)
 bool override_is_event(const char *name)
 {
     static const char *const names[] = {"override_set", "override_reset", "host_drained", "host_undrained"};
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (strcmp(name, names[i]) == 0)
             return true;
     return false;

@@ -6,14 +6,12 @@
 #include "cli/registrar.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/buf.h"
 #include "base/duration.h"
 #include "base/io/file.h"
-#include "base/minmax.h"
 #include "cli/overrides.h"
 #include "client/own_address.h"
 #include "client/spec_request.h"

@@ -6,6 +6,7 @@
 #include <sys/signalfd.h>
 #include <time.h>
 
+#include "base/array.h"
 #include "base/io/clock.h"
 
 static sigset_t saved_mask;
@@ -15,7 +16,7 @@ static sigset_t handled_signals(void)
     static const int list[] = {SIGTERM, SIGINT, SIGCHLD, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2};
     sigset_t set;
     sigemptyset(&set);
-    for (size_t i = 0; i < sizeof(list) / sizeof(list[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(list); i++)
         sigaddset(&set, list[i]);
     return set;
 }

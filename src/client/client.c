@@ -6,7 +6,6 @@
 #include "client/client.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
@@ -14,7 +13,6 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/socket.h>
@@ -347,7 +345,7 @@ static int authenticate(struct client *c, struct err *e)
 static int start_tls(struct client *c, struct tls *tls, const char *host, struct err *e)
 {
     if (tls_open(tls, c->fd, host, &c->tls) != 0)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     ssize_t n = transfer(c, TRANSFER_HANDSHAKE, NULL, 0, e);
     return n < 0 ? (int)n : 0;
 }

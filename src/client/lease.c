@@ -5,9 +5,8 @@
  * reports, because a server that restarts or adopts the instance knows only its overall state. */
 #include "client/lease.h"
 
-#include <stdio.h>
-
 #include "base/clock.h"
+#include "base/text/cstr.h"
 
 #define PERMANENT_INTERVAL_MS 10000 /* A permanent instance is registered again, in case the server has lost it. */
 
@@ -135,7 +134,7 @@ static enum lease_outcome on_registered(struct lease *l, const struct reply *rep
         return OUTCOME_MALFORMED;
     }
     bool is_repeated = l->is_registered;
-    snprintf(l->id, sizeof(l->id), "%s", reply->items[0].text);
+    CSTR_COPY(l->id, reply->items[0].text);
     l->lease_s = reply->items[1].number > 0 ? (uint64_t)reply->items[1].number : 0;
     l->is_registered = l->may_be_on_server = true;
     return is_repeated ? OUTCOME_DONE : OUTCOME_REGISTERED;

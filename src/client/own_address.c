@@ -6,6 +6,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/text/cstr.h"
 #include "client/server_info.h"
 
 #define PROBE_TIMEOUT_MS 500
@@ -45,7 +46,7 @@ static void adopt_default(struct own_address *a, const char *info, const char *l
     server_info_field(info, "local_client_address", address, sizeof(address));
     bool is_configured = server_info_number(info, "default_address_configured") == 1;
     if (host_is_loopback(address) && !host_is_loopback(local))
-        snprintf(address, sizeof(address), "%s", local); /* The server has found no uplink, but the user has. */
+        CSTR_COPY(address, local); /* The server has found no uplink, but the user has. */
     if (address[0] == '\0' || strcmp(address, a->text) == 0)
         return;
     if (!is_on_this_host(address)) {

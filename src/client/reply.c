@@ -154,7 +154,7 @@ static int read_bulk(struct reply_source *s, struct reply *out, uint64_t *budget
     *budget -= (uint64_t)len;
     out->text = malloc((size_t)len + CRLF_LEN);
     if (out->text == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     out->type = REPLY_TEXT;
     out->len = (size_t)len;
     rc = read_bytes(s, out->text, out->len + CRLF_LEN, e);
@@ -184,7 +184,7 @@ static int read_list(struct reply_source *s, struct reply *out, unsigned depth, 
     while (out->n < n_items) {
         struct reply *grown = array_reserve(out->items, sizeof(*grown), out->n, &cap, MIN(n_items, FIRST_ITEMS_MAX));
         if (grown == NULL)
-            return err_set(e, ERR_NOMEM, "out of memory");
+            return err_set_code(e, ERR_NOMEM);
         out->items = grown;
         struct reply *item = &out->items[out->n++];
         *item = (struct reply){.type = REPLY_NULL};

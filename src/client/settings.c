@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/text/cstr.h"
 #include "platform/config/io/file.h"
 
 /* Returns an environment variable, or NULL if it is unset or empty. */
@@ -62,8 +63,8 @@ static void choose_server(struct client_settings *s, struct client_options *o, c
     if (s->overrides.server != NULL) {
         o->server = s->overrides.server;
     } else if (file->server != NULL) {
-        snprintf(s->server, sizeof(s->server), "%s", file->server);
-        snprintf(s->server_file, sizeof(s->server_file), "%s", file->server_file);
+        CSTR_COPY(s->server, file->server);
+        CSTR_COPY(s->server_file, file->server_file);
         o->server = s->server;
         o->server_file = s->server_file;
     } else {
@@ -80,7 +81,7 @@ static void choose_tls(struct client_settings *s, struct client_options *o, cons
     if (s->overrides.tls_ca != NULL || !file->has_tls)
         return;
     if (file->tls_ca != NULL) {
-        snprintf(s->tls_ca, sizeof(s->tls_ca), "%s", file->tls_ca);
+        CSTR_COPY(s->tls_ca, file->tls_ca);
         o->tls_ca = s->tls_ca;
     }
     if (uses_listed_servers(o, file))
@@ -133,7 +134,7 @@ static void choose_token(struct client_settings *s, struct client_options *o, co
                  file->token_file);
         o->token_note = s->token_note;
     } else {
-        snprintf(s->token_file, sizeof(s->token_file), "%s", file->token_file);
+        CSTR_COPY(s->token_file, file->token_file);
         o->password_file = s->token_file;
     }
 }

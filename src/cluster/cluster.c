@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
 #include "model/access/access.h"
 #include "cluster/context.h"
 #include "cluster/etcd_members.h"
@@ -104,10 +105,10 @@ int cluster_new(const struct cluster_options *o, const struct cluster_deps *deps
         return rc;
     struct cluster *c = calloc(1, sizeof(*c));
     if (c == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     if (create_parts(c, o, deps) != 0) {
         cluster_free(c);
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     }
     *out = c;
     return 0;
@@ -315,7 +316,7 @@ const char *cluster_name_holder(const struct cluster *c)
 void cluster_status(const struct cluster *c, struct cluster_status *out)
 {
     *out = (struct cluster_status){.is_stale = cluster_is_stale(c), .is_full = c->ctx.full_ms != 0};
-    (void)snprintf(out->error, sizeof(out->error), "%s", c->ctx.etcd_error);
+    CSTR_COPY(out->error, c->ctx.etcd_error);
     const struct node *leader = leader_node(c->membership);
     if (leader != NULL)
         out->leader = leader->name;

@@ -7,6 +7,7 @@
 #include "base/backoff.h"
 #include "base/hash.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 
 #define LOG_INTERVAL_MS 10000
 #define RETRY_MIN_MS    50
@@ -103,7 +104,7 @@ static void record_failure(struct cluster_context *ctx, int code, const char *re
 {
     if (reason[0] == '\0')
         reason = err_string(code);
-    (void)snprintf(ctx->etcd_error, sizeof(ctx->etcd_error), "%s", reason);
+    CSTR_COPY(ctx->etcd_error, reason);
     ctx->full_ms = 0;
     if (code == ERR_LIMIT)
         ctx->full_ms = ctx->now_ms;

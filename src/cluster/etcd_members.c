@@ -1,8 +1,7 @@
 #include "cluster/etcd_members.h"
 
-#include <stdio.h>
-
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 
 #define POLL_MS 10000
 
@@ -19,7 +18,7 @@ static void record_status(struct etcd_members *m, const struct etcd_status *stat
         .db_in_use_bytes = status->db_in_use_bytes,
         .revision = status->header.revision,
     };
-    (void)snprintf(member->version, sizeof(member->version), "%s", status->version);
+    CSTR_COPY(member->version, status->version);
     if (status->has_no_space && m->ctx->full_ms == 0)
         context_record_outcome(m->ctx, ERR_LIMIT, "etcd has exceeded its database space quota");
     bool is_later_than_rejection = m->sent_ms > m->ctx->full_ms;
@@ -42,9 +41,9 @@ static void on_status(void *arg, int code, const char *reason, const struct etcd
     if (code == 0)
         record_status(m, status);
     else
-        (void)snprintf(member->error, sizeof(member->error), "%s", reason);
+        CSTR_COPY(member->error, reason);
     if (status != NULL)
-        (void)snprintf(member->endpoint, sizeof(member->endpoint), "%s", status->endpoint);
+        CSTR_COPY(member->endpoint, status->endpoint);
     m->n = MAX(m->n, m->current + 1);
     m->current = (m->current + 1) % ETCD_MEMBERS_MAX;
     context_wake(m->ctx);

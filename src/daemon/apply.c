@@ -200,7 +200,7 @@ int server_apply(struct server *s, const struct inputs *in, struct err *e)
     if (rc == 0)
         rc = apply_names(s, in);
     if (rc != 0)
-        return err_set(e, rc, "%s", err_string(rc));
+        return err_set_code(e, rc);
     log_set_level(in->config->server.log_level);
     log_set_format(in->config->server.log_format);
     return 0;

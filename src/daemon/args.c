@@ -102,7 +102,7 @@ static int add_override(struct options *o, const char *key, size_t key_len, cons
                        OPTIONS_OVERRIDES_MAX);
     char *text = strndup(key, key_len);
     if (text == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     text[dot - key] = '\0';
     o->names[n] = text;
     o->overrides[n] = (struct config_override){.section = text, .key = text + (dot - key) + 1, .value = value};

@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "cluster/io/module.h"
 #include "daemon/schema.h"
 #include "daemon/server.h"
@@ -68,7 +69,7 @@ static int write_text(struct buf *text)
 /* Returns the generated block whose opening marker begins `line`, or NULL. */
 static const struct doc_block *block_starting_at(const char *line)
 {
-    for (size_t i = 0; i < sizeof(blocks) / sizeof(blocks[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(blocks); i++)
         if (strncmp(line, blocks[i].begin, strlen(blocks[i].begin)) == 0)
             return &blocks[i];
     return NULL;

@@ -78,7 +78,7 @@ static int set_default_user(struct config *c, bool is_dev, struct err *e)
         return 0;
     c->server.user = strdup(user);
     if (c->server.user == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     return 0;
 }
 
@@ -122,7 +122,7 @@ int inputs_load(const struct config_source *src, struct inputs **out, struct err
 {
     struct inputs *in = calloc(1, sizeof(*in));
     if (in == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     int rc = load_all(src, in, e);
     if (rc != 0) {
         inputs_free(in);

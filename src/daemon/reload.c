@@ -5,7 +5,6 @@
  * Changed options that need a restart are logged and keep their old values. */
 #include "config.h" /* _GNU_SOURCE */
 
-#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>

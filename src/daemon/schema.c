@@ -2,6 +2,7 @@
 
 #include "daemon/schema.h"
 
+#include "base/array.h"
 #include "platform/config/option.h"
 #include "platform/etcd/options.h"
 #include "nameserver/forward/options.h"
@@ -30,9 +31,9 @@ static int verify(const struct ini_file *d, const struct config *c, struct err *
 
 const struct config_schema daemon_schema = {
     .sections = sections,
-    .n_sections = sizeof(sections) / sizeof(sections[0]),
+    .n_sections = ARRAY_LEN(sections),
     .requirements = requirements,
-    .n_requirements = sizeof(requirements) / sizeof(requirements[0]),
+    .n_requirements = ARRAY_LEN(requirements),
     .missing_parts = (WITH_ETCD ? 0 : SCHEMA_ETCD) | (WITH_HTTP ? 0 : SCHEMA_HTTP),
     .verify = verify,
 };

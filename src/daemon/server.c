@@ -473,7 +473,7 @@ int server_start(struct server *s, const struct config_source *src, struct input
     if (rc == 0)
         rc = start_serving(s, replaces, e);
     if (rc != 0 && e->text[0] == '\0')
-        err_set(e, rc, "%s", err_string(rc));
+        err_set_code(e, rc);
     return rc;
 }
 

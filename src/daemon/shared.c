@@ -17,7 +17,7 @@ int shared_text_new(const struct config_schema *schema, const struct registry_se
 {
     struct shared_text *t = calloc(1, sizeof(*t) + setting->len + 1);
     if (t == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     memcpy(t->text, setting->value, setting->len);
     const struct config_layer layer = {.label = SHARED_LABEL, .text = t->text, .len = setting->len};
     int rc = shared_config_decode(setting, &t->version, e);
@@ -282,7 +282,7 @@ static int format_proposal(struct server *s, const struct proposal *p, struct er
     }
     (void)buf_cstr(out);
     if (out->failed)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     if (out->len > SETTING_VALUE_MAX)
         return err_set(e, ERR_LIMIT, "the shared settings are too large: %zu bytes without comments, at most %d",
                        out->len, SETTING_VALUE_MAX);
@@ -372,7 +372,7 @@ static int show(void *arg, bool has_secrets, struct writer *w, struct err *e)
     }
     const char *contents = buf_cstr(&text);
     if (text.failed)
-        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        rc = err_set_code(e, ERR_NOMEM);
     else
         write_state(s, version.number, contents, w);
     buf_fini(&text);

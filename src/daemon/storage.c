@@ -15,6 +15,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/io/clock.h"
 #include "base/list.h"
 #include "base/log.h"
@@ -78,7 +79,7 @@ int server_store_salvage(const struct config *c, struct err *e)
     }
     char *path = store_path(c);
     if (path == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     bool was_damaged = false;
     int rc = sqlite_database_repair(path, &was_damaged, e);
     if (rc == 0 && was_damaged)
@@ -288,7 +289,7 @@ static int poll_writes(struct save_ctx *to)
 {
     const struct timespec delay = {.tv_nsec = 1000000};
     struct store_update updates[64];
-    size_t n = store_sqlite.poll(to->store, updates, sizeof(updates) / sizeof(updates[0]));
+    size_t n = store_sqlite.poll(to->store, updates, ARRAY_LEN(updates));
     for (size_t i = 0; i < n; i++)
         if (updates[i].kind != UPDATE_DONE)
             return ERR_IO;
@@ -334,7 +335,7 @@ int server_store_save(struct server *s, char **path, struct err *e)
     if (asprintf(path, "%s/registry.db", dir) < 0) {
         *path = NULL;
         (void)rmdir(dir);
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     }
     int rc = store_sqlite.open(*path, main_loop_wake, s->main_loop, &store, e);
     if (rc == 0) {
@@ -362,7 +363,7 @@ void server_store_discard(char **path)
     char name[PATH_MAX];
     if (*path == NULL)
         return;
-    for (size_t i = 0; i < sizeof(suffixes) / sizeof(suffixes[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(suffixes); i++) {
         snprintf(name, sizeof(name), "%s%s", *path, suffixes[i]);
         (void)unlink(name);
     }

@@ -2,6 +2,7 @@
  * started before it. */
 #include "config.h" /* _GNU_SOURCE */
 
+#include "base/array.h"
 #include "cluster/cluster.h"
 #include "cluster/io/module.h"
 #include "control/core/io/probes.h"
@@ -315,5 +316,5 @@ const struct module_entry module_table[] = {
     {&nameserver_module, MODULE_STAGE_DNS, start_nameserver},
 };
 
-const size_t n_modules = sizeof(module_table) / sizeof(module_table[0]);
-_Static_assert(sizeof(module_table) / sizeof(module_table[0]) <= MODULES_MAX, "raise MODULES_MAX");
+const size_t n_modules = ARRAY_LEN(module_table);
+_Static_assert(ARRAY_LEN(module_table) <= MODULES_MAX, "raise MODULES_MAX");

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/minmax.h"
 #include "dns/header.h"
 #include "dns/name.h"
@@ -43,7 +44,7 @@ static void write_header(const ldns_pkt *p, const char *rcode, struct buf *out)
     } flags[] = {{"aa", ldns_pkt_aa(p)}, {"tc", ldns_pkt_tc(p)}, {"rd", ldns_pkt_rd(p)},
                  {"ra", ldns_pkt_ra(p)}, {"ad", ldns_pkt_ad(p)}, {"cd", ldns_pkt_cd(p)}};
     buf_printf(out, ";; ->>HEADER<<- opcode: QUERY, status: %s\n;; flags: qr", rcode);
-    for (size_t i = 0; i < sizeof(flags) / sizeof(flags[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(flags); i++)
         if (flags[i].is_set)
             buf_printf(out, " %s", flags[i].name);
     buf_printf(out, "; QUERY: %u, ANSWER: %u, AUTHORITY: %u, ADDITIONAL: %u\n", ldns_pkt_qdcount(p),
@@ -188,7 +189,7 @@ static unsigned full_rcode(const uint8_t *header, struct wire_reader r)
  * 65,535 times. */
 static bool is_safe_to_format(const struct dns_records *r)
 {
-    for (size_t i = 0; i < sizeof(common_types) / sizeof(common_types[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(common_types); i++) {
         const struct common_type *common = &common_types[i];
         if (common->type != r->type)
             continue;

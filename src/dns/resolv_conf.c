@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 
 #define DNS_PORT 53
@@ -26,7 +27,7 @@ static void add_server(struct resolv_conf *r, const char *text)
 {
     struct forward_server server;
     if (!resolv_conf_parse_server(text, &server)) {
-        snprintf(r->invalid, sizeof(r->invalid), "%s", text);
+        CSTR_COPY(r->invalid, text);
         return;
     }
     if (r->n_servers == RESOLV_SERVERS_MAX)

@@ -3,6 +3,8 @@
 #include <arpa/inet.h>
 #include <string.h>
 
+#include "base/array.h"
+
 const struct forward_route *forward_route_find(const struct forward_table *t, const uint8_t *exact, size_t len)
 {
     for (size_t at = 0;; at += (size_t)exact[at] + 1) {
@@ -30,7 +32,7 @@ bool forward_server_is_public(const struct forward_server *s)
     /* clang-format on */
     char text[INET6_ADDRSTRLEN];
     inet_ntop(s->is_v6 ? AF_INET6 : AF_INET, s->address, text, sizeof(text));
-    for (size_t i = 0; i < sizeof(prefixes) / sizeof(prefixes[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(prefixes); i++)
         if (strncmp(text, prefixes[i], strlen(prefixes[i])) == 0)
             return true;
     return false;

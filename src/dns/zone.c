@@ -5,10 +5,10 @@
 
 #include <limits.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
+#include "base/array.h"
 #include "base/buf.h"
 #include "base/text/ascii.h"
 #include "dns/zone_rdata.h"
@@ -106,7 +106,7 @@ static int check_owner_name(const struct zone_parser *parser, uint16_t type)
 static bool is_class(const struct zone_word *w)
 {
     static const char *const others[] = {"CH", "HS", "CS", "NONE", "ANY"};
-    for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(others); i++)
         if (zone_word_is(w, others[i]))
             return true;
     return zone_word_is(w, "IN") || (w->len > 5 && strncasecmp(w->at, "CLASS", 5) == 0);

@@ -11,6 +11,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/number.h"
@@ -297,7 +298,7 @@ static int read_types(struct rdata_parser *p, ldns_rdf_type field)
 static size_t escaped_backslash_len(const char *at, const char *end)
 {
     static const char *const spellings[] = {"\\\\", "\\092"};
-    for (size_t i = 0; i < sizeof(spellings) / sizeof(spellings[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(spellings); i++) {
         size_t len = strlen(spellings[i]);
         if (len < (size_t)(end - at) && memcmp(at, spellings[i], len) == 0)
             return len;

@@ -6,6 +6,7 @@
 #include <ldns/ldns.h>
 #include <strings.h>
 
+#include "base/array.h"
 #include "dns/name.h"
 #include "dns/proto.h"
 #include "dns/wire.h"
@@ -50,7 +51,7 @@ static const struct layout {
 /* Returns our correction of the ldns field list of a type, or NULL if that of ldns applies. */
 static const struct layout *find_layout(uint16_t type)
 {
-    for (size_t i = 0; i < sizeof(layouts) / sizeof(layouts[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(layouts); i++)
         if (layouts[i].type == type)
             return &layouts[i];
     return NULL;
@@ -65,7 +66,7 @@ uint16_t zone_type_by_name(const char *name)
 
 const char *zone_type_example(uint16_t type)
 {
-    for (size_t i = 0; i < sizeof(examples) / sizeof(examples[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(examples); i++)
         if (examples[i].type == type)
             return examples[i].text;
     return "";

@@ -1,11 +1,11 @@
 /* docs/design/agent.md lists the differences between the engines that this file hides. */
 #include "agent/container/api.h"
 
-#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 
 #include "agent/container/objects.h"
+#include "base/array.h"
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/minmax.h"
@@ -56,7 +56,7 @@ static int read_signal(const char *text)
     const char *name = after(text, "SIG");
     if (name == NULL)
         name = text;
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (names[i] != NULL && strcasecmp(name, names[i]) == 0)
             return (int)i;
     const char *offset = after(name, "RTMIN+");

@@ -11,6 +11,7 @@
 #include "agent/container/api.h"
 #include "agent/container/objects.h"
 #include "agent/source.h"
+#include "base/text/cstr.h"
 
 #define PORT_KEY_SIZE sizeof("65535/tcp")
 
@@ -86,7 +87,7 @@ static struct port_binding find_binding(const json_t *owner, struct container_po
         if (address != NULL && !is_wildcard && strcmp(reachable, address) != 0)
             continue;
         if (best.port == 0 || is_wildcard) {
-            snprintf(best.address, sizeof(best.address), "%s", reachable);
+            CSTR_COPY(best.address, reachable);
             best.port = published.number;
         }
         if (is_wildcard)
@@ -244,11 +245,11 @@ static void use_network(const json_t *owner, const char *name, struct endpoint *
     const char *v4 = object_text(network, "IPAddress");
     const char *v6 = object_text(network, "GlobalIPv6Address");
     bool has_v4 = is_ip_address(AF_INET, v4);
-    snprintf(ep->probe_address, sizeof(ep->probe_address), "%s", has_v4 ? v4 : v6);
+    CSTR_COPY(ep->probe_address, has_v4 ? v4 : v6);
     if (has_v4 && is_ip_address(AF_INET6, v6))
         snprintf(ep->address, sizeof(ep->address), "%s,%s", v4, v6);
     else
-        snprintf(ep->address, sizeof(ep->address), "%s", ep->probe_address);
+        CSTR_COPY(ep->address, ep->probe_address);
 }
 
 static int reject_network(const json_t *owner, const char *wanted, struct err *e)
@@ -282,7 +283,7 @@ static void use_inner_ports(const struct labels *l, struct endpoint *ep)
 static void use_published_ports(const json_t *owner, const struct labels *l, const struct agent_location *agent,
                                 const struct port_binding *binding, struct endpoint *ep, struct buf *warnings)
 {
-    snprintf(ep->address, sizeof(ep->address), "%s", binding->address);
+    CSTR_COPY(ep->address, binding->address);
     ep->port = binding->port;
     for (size_t i = 0; i < l->n_ports; i++) {
         ep->ports[i] = find_binding(owner, l->ports[i].port, binding->address, agent).port;
@@ -399,7 +400,7 @@ int endpoint_choose(const json_t *container, const json_t *owner, const struct l
     else
         rc = choose_on_own_network(owner, l, agent, out, warnings, e);
     if (has_explicit_address(l))
-        snprintf(out->address, sizeof(out->address), "%s", l->address);
+        CSTR_COPY(out->address, l->address);
     bool has_host_address = rc == 0 && strcmp(out->address, SOURCE_HOST_ADDRESS) == 0;
     if (has_host_address && agent->is_address_chosen && host_is_loopback(agent->host_address))
         buf_printf(warnings,

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "agent/container/objects.h"
+#include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/nearest.h"
@@ -130,7 +131,7 @@ static const struct label_row {
     {"weight", read_weight},   {"network", read_network}, {"address", read_address},  {"check", read_check},
     {"check.", read_check},    {"ignore", read_ignore},
 };
-#define N_ROWS (sizeof(label_rows) / sizeof(label_rows[0]))
+#define N_ROWS ARRAY_LEN(label_rows)
 
 static bool is_prefix_row(const struct label_row *row)
 {

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "agent/container/objects.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 
 #define SHORT_ID_LEN 12 /* as in `docker ps` */
@@ -88,7 +89,7 @@ static int build_spec(const json_t *container, const struct labels *l, const str
 {
     /* Unlike the name, the ID survives a rename, and differs from that of the container which this one replaces. */
     char id[SHORT_ID_LEN + 1];
-    snprintf(id, sizeof(id), "%s", object_text(container, "Id"));
+    CSTR_COPY(id, object_text(container, "Id"));
     char port[sizeof("65535")];
     snprintf(port, sizeof(port), "%u", ep->port);
 
@@ -129,9 +130,9 @@ static int translate_labels(const struct translation_input *in, struct labels *l
     if (rc != 0)
         return rc;
 
-    snprintf(out->service, sizeof(out->service), "%s", l->service);
+    CSTR_COPY(out->service, l->service);
     if (l->project != NULL)
-        snprintf(out->project, sizeof(out->project), "%s", l->project);
+        CSTR_COPY(out->project, l->project);
     strcpy(out->probe_address, ep.probe_address);
     out->probe_port = endpoint_probe_port(&ep, in->owner, l, &in->agent, ep.inner);
     out->is_udp = ep.inner.is_udp;

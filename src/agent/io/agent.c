@@ -78,7 +78,7 @@ static void log_status(const char *service, const struct instance_spec *register
     bool is_normal = state->status == CHECK_PASSING || spec->has_tag;
     log_event(is_normal ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "check", "service", service, "id", registered->id, "check",
               spec->text + strlen(CHECK_DELEGATED), "status", check_status_name(state->status), "output",
-              check_output_public(state->output.text, state->output.public_len, text), NULL);
+              check_output_public(state->output, state->public_len, text), NULL);
 }
 
 static void on_facts(void *arg, const struct agent_facts *facts)

@@ -9,6 +9,7 @@
 
 #include "agent/container/io/containers.h"
 #include "base/io/clock.h"
+#include "base/io/timer.h"
 #include "base/log.h"
 #include "control/health/io/prober.h"
 #include "platform/sys/random.h"
@@ -51,7 +52,7 @@ static int start_script(struct checker *c, struct inventory_probe *p, struct err
         n++;
     char **argv = calloc(n + 2, sizeof(*argv));
     if (argv == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     argv[0] = env;
     memcpy(argv + 1, p->argv, n * sizeof(*argv));
     struct program program = c->script;
@@ -79,8 +80,7 @@ void checker_run(struct checker *c)
         return;
     uint64_t now_ms = clock_mono_ms();
     ev_now_update(c->loop);
-    ev_timer_set(&c->timer, next_ms > now_ms ? (double)(next_ms - now_ms) / 1000 : 0., 0.);
-    ev_timer_start(c->loop, &c->timer);
+    timer_restart(c->loop, &c->timer, next_ms > now_ms ? (double)(next_ms - now_ms) / 1000 : 0.);
 }
 
 /* The timer only ends the loop's wait. */

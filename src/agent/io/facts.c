@@ -1,9 +1,9 @@
 #include "agent/io/facts.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/text/cstr.h"
 #include "client/server_info.h"
 
 static int update_directory(struct agent_facts *f, struct client *c, struct err *e)
@@ -29,7 +29,7 @@ static int update_directory(struct agent_facts *f, struct client *c, struct err 
 
 void facts_set_token_file(struct agent_facts *f, const struct client_options *o)
 {
-    snprintf(f->token_file, sizeof(f->token_file), "%s", o->password_file != NULL ? o->password_file : "");
+    CSTR_COPY(f->token_file, o->password_file != NULL ? o->password_file : "");
 }
 
 int facts_update(struct agent_facts *f, const char *address, struct client *c, struct err *e)
@@ -38,7 +38,7 @@ int facts_update(struct agent_facts *f, const char *address, struct client *c, s
     if (rc == 0)
         rc = own_address_update(&f->own, c, f->own.text[0] != '\0', e);
     if (address != NULL)
-        snprintf(f->own.text, sizeof(f->own.text), "%s", address);
+        CSTR_COPY(f->own.text, address);
     return rc;
 }
 

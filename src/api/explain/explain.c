@@ -9,6 +9,7 @@
 
 #include "base/duration.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "base/text/nearest.h"
 #include "model/registry/cluster/host.h"
 #include "model/registry/port_set.h"
@@ -137,7 +138,7 @@ static void write_row(struct explanation *x, const struct explain_row *row)
     if (row->source != NULL)
         snprintf(subject, sizeof(subject), "%s (%s)", row->id, row->source);
     else
-        snprintf(subject, sizeof(subject), "%s", row->id);
+        CSTR_COPY(subject, row->id);
     char age[AGE_TEXT_MAX], text[sizeof(subject) + 2 * CHECKS_REASON_MAX];
     format_age(x, row, age);
     bool is_served = row->rule != NULL && row->rule->is_in_name;
@@ -597,6 +598,6 @@ int explain_name(const struct explain_request *rq, const char *text, const char 
     write_warnings(&x, &name);
     writer_close_map(w);
     if (w->out->failed)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     return 0;
 }

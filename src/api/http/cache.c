@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 
 #define SLOTS         256
@@ -90,7 +91,7 @@ bool http_cache_has_room(struct http_cache *c, const struct http_response *r)
 static bool is_ignored_param(const char *name)
 {
     static const char *const names[] = {"index", "wait", "token", "dc"};
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (strcmp(names[i], name) == 0)
             return true;
     return false;

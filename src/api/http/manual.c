@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "api/http/http.h"
+#include "base/array.h"
 
 static void write_methods(unsigned methods, struct buf *out)
 {
@@ -11,7 +12,7 @@ static void write_methods(unsigned methods, struct buf *out)
         unsigned method;
         const char *name;
     } names[] = {{HTTP_GET, "GET"}, {HTTP_PUT, "PUT"}, {HTTP_POST, "POST"}, {HTTP_DELETE, "DELETE"}};
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if ((methods & names[i].method) != 0)
             buf_printf(out, " Cm %s", names[i].name);
 }

@@ -9,6 +9,8 @@
 
 #include <strings.h>
 
+#include "base/array.h"
+
 /* Returns true for the node name or a name in a configured domain. `text` has no trailing dot. */
 static bool is_server_name(const struct http_server *s, const char *text)
 {
@@ -19,7 +21,7 @@ static bool is_server_name(const struct http_server *s, const char *text)
     if (dns_name_parse(text, &name, &e) != 0)
         return false;
     dns_name_fold_exact(&name);
-    for (size_t i = 0; i < sizeof(s->names) / sizeof(s->names[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(s->names); i++) {
         for (size_t k = 0; k < s->names[i].n; k++) {
             domain = s->names[i].items[k];
             dns_name_fold_exact(&domain);

@@ -2,6 +2,7 @@
  * untrusted names and check output cannot load or run anything. */
 #include <string.h>
 
+#include "base/array.h"
 #include "base/embed.h"
 #include "api/http/http.h"
 #include "api/http/routes.h"
@@ -16,7 +17,7 @@ static const char *type_of(const char *name)
                                            {".js", "text/javascript; charset=utf-8"},
                                            {".svg", "image/svg+xml"}};
     const char *end = strrchr(name, '.');
-    for (size_t i = 0; i < sizeof(types) / sizeof(types[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(types); i++)
         if (strcmp(types[i][0], end) == 0)
             return types[i][1];
     return "application/octet-stream";

@@ -68,7 +68,7 @@ void http_response_header(struct http_response *r, const char *name, const char 
     struct http_header *h = &r->headers[r->n_headers++];
     h->name = name;
     va_start(args, fmt);
-    (void)vsnprintf(h->value, sizeof(h->value), fmt, args);
+    vsnprintf(h->value, sizeof(h->value), fmt, args);
     va_end(args);
 }
 
@@ -91,7 +91,7 @@ enum http_outcome http_fail(struct http_call *call, uint16_t status, const char 
     if (!http_response_begin(call, status, "text/plain; charset=utf-8"))
         return HTTP_RESPONDED;
     va_start(args, fmt);
-    (void)vsnprintf(text, sizeof(text), fmt, args);
+    vsnprintf(text, sizeof(text), fmt, args);
     va_end(args);
     for (const char *at = text; *at != '\0';) { /* a quoted value may be invalid UTF-8, or cut inside a character */
         size_t len = utf8_char_len((const uint8_t *)at, strlen(at));
@@ -228,7 +228,7 @@ static void append_method(char *out, size_t cap, unsigned methods, unsigned meth
 {
     size_t len = strlen(out);
     if ((methods & method) != 0)
-        (void)snprintf(out + len, cap - len, "%s%s", len > 0 ? "," : "", name);
+        snprintf(out + len, cap - len, "%s%s", len > 0 ? "," : "", name);
 }
 
 /* Responds to a method that the path does not support, with an Allow header that lists `methods` and OPTIONS. The

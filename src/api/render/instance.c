@@ -25,11 +25,11 @@ static const char *check_definition(const struct render_context *context, const 
 
 /* Returns a check's output, in which only a client that may write the service sees the response body. */
 static const char *visible_output(const struct render_context *context, const struct instance *i,
-                                  const struct check_output *output, char buffer[CHECK_SPEC_TEXT_MAX])
+                                  const struct check_state *state, char buffer[CHECK_SPEC_TEXT_MAX])
 {
-    if (output->text != NULL && access_allows(context->client, RIGHT_WRITE, i->service->name))
-        return output->text;
-    return check_output_public(output->text, output->public_len, buffer);
+    if (state->output != NULL && access_allows(context->client, RIGHT_WRITE, i->service->name))
+        return state->output;
+    return check_output_public(state->output, state->public_len, buffer);
 }
 
 /* Writes a check's definition and latest result, and whether it is the instance's own or inherited from its service. */
@@ -45,7 +45,7 @@ static void write_check(struct writer *w, const struct render_context *context, 
     writer_text(w, "from", i->spec->n_checks > 0 ? "instance" : "service");
     writer_text(w, "status", check_status_name(state->status));
     writer_number(w, "since_ms", elapsed_ms(context, state->since_ms));
-    writer_text(w, "output", visible_output(context, i, &state->output, buffer));
+    writer_text(w, "output", visible_output(context, i, state, buffer));
     if (state->kind != FAILURE_NONE)
         writer_text(w, "failure", failure_kind_name(state->kind));
     writer_close_map(w);

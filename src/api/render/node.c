@@ -81,7 +81,7 @@ static void write_differences(struct writer *w, const struct comparison *c, cons
     while (digest_next_difference(&cursor, name)) {
         if (!c->shows_names && digest_is_section(name)) {
             size_t kind_len = strcspn(name, " ");
-            (void)snprintf(name + kind_len, sizeof(name) - kind_len, " *]");
+            snprintf(name + kind_len, sizeof(name) - kind_len, " *]");
         }
         if (strcmp(name, previous) != 0)
             writer_text(w, NULL, name);

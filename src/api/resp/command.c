@@ -11,6 +11,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/array.h"
 #include "base/text/nearest.h"
 #include "base/text/number.h"
 #include "api/resp/command_private.h"
@@ -109,7 +110,7 @@ static const struct command table[] = {
     {"COMMAND", 1, ANY_NUMBER, RIGHT_ANY, COMMAND_HIDDEN, "[COUNT|LIST|INFO [command ...]|DOCS [command ...]]",
      "describes the commands in the format that Redis clients expect", command_command},
 };
-#define TABLE_LEN (sizeof(table) / sizeof(table[0]))
+#define TABLE_LEN ARRAY_LEN(table)
 
 const struct command *command_table(size_t *n)
 {
@@ -174,7 +175,7 @@ enum command_outcome command_fail(struct command_call *call, int code, const cha
     va_list args;
 
     va_start(args, fmt);
-    (void)vsnprintf(text, sizeof(text), fmt, args);
+    vsnprintf(text, sizeof(text), fmt, args);
     va_end(args);
     resp_error(&call->reply, err_prefix(code), text);
     return COMMAND_REPLIED;

@@ -7,6 +7,7 @@
 
 #include "api/resp/command_private.h"
 #include "api/resp/resp_backend.h"
+#include "base/array.h"
 
 /* ── INFO ── */
 
@@ -75,7 +76,7 @@ static void write_line(struct resp_writer *w, const char *fmt, ...)
     va_list args;
 
     va_start(args, fmt);
-    (void)vsnprintf(line, sizeof(line), fmt, args);
+    vsnprintf(line, sizeof(line), fmt, args);
     va_end(args);
     resp_text(w, line);
 }
@@ -248,7 +249,7 @@ enum command_outcome command_config(struct command_call *call)
             "only CONFIG GET pattern is supported; to change an option, edit the configuration file and send SIGHUP");
     struct writer *w = resp_backend_init(&backend, &call->reply);
     writer_open_map(w, NULL);
-    for (size_t i = 0; i < sizeof(settings) / sizeof(settings[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(settings); i++)
         if (fnmatch(call->argv[2].text, settings[i].name, 0) == 0)
             writer_text(w, settings[i].name, settings[i].value);
     writer_close_map(w);

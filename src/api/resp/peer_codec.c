@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/minmax.h"
 #include "api/resp/resp_write.h"
 #include "model/registry/check.h"
@@ -31,7 +32,7 @@ void proxy_write_node(struct buf *out, const char *own_name, const char *token)
 static void write_number(struct resp_writer *w, uint64_t number)
 {
     char digits[24];
-    (void)snprintf(digits, sizeof(digits), "%" PRIu64, number);
+    snprintf(digits, sizeof(digits), "%" PRIu64, number);
     resp_text(w, digits);
 }
 
@@ -163,7 +164,7 @@ static void parse_error(const char *line, size_t len, struct err *out)
 
     while (word < len && line[word] != ' ')
         word++;
-    for (size_t i = 0; i < sizeof(codes) / sizeof(codes[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(codes); i++) {
         const char *known = err_prefix(codes[i]);
         if (strlen(known) == word - 1 && memcmp(line + 1, known, word - 1) == 0)
             code = codes[i];

@@ -1,5 +1,6 @@
 /* Handles a failed assertion by printing its location and aborting, so that a core dump shows the state. Continuing
  * with a broken invariant could serve incorrect addresses. */
+
 #include "base/must.h"
 
 #include <stdio.h>

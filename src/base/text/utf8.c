@@ -2,6 +2,8 @@
  * encodings (lead bytes E0 and F0), surrogates (ED) and values above U+10FFFF (F4). */
 #include "base/text/utf8.h"
 
+#include "base/array.h"
+
 static const struct utf8_row {
     uint8_t lead_min, lead_max;
     uint8_t second_min, second_max;
@@ -17,7 +19,7 @@ size_t utf8_char_len(const uint8_t *s, size_t len)
         return 0;
     if (s[0] < 0x80)
         return 1;
-    for (size_t i = 0; i < sizeof(utf8_rows) / sizeof(utf8_rows[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(utf8_rows); i++) {
         const struct utf8_row *r = &utf8_rows[i];
         if (s[0] < r->lead_min || s[0] > r->lead_max)
             continue;

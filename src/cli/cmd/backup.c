@@ -2,7 +2,6 @@
  *
  * The previous backup is kept if the export fails. It is also kept if no instance is registered, because that suggests
  * a server that has lost its data and needs that backup. */
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>

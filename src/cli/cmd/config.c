@@ -2,10 +2,10 @@
  *
  * `apply` asks for the changes first, then publishes the file, and then asks each node whether it has taken the new
  * version. The server does all parsing, validation and redaction. */
-#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
 #include "cli/cmd/table.h"
@@ -38,7 +38,7 @@ static void write_sources(const struct reply *options, struct buf *out)
     struct screen_table t;
     screen_table_begin(&t, headers, false);
     for (size_t i = 0; i < options->n; i++)
-        for (size_t k = 0; k < sizeof(fields) / sizeof(fields[0]); k++)
+        for (size_t k = 0; k < ARRAY_LEN(fields); k++)
             screen_cell(&t, reply_field_text(&options->items[i], fields[k], "-"));
     screen_table_end(&t, out);
 }

@@ -5,6 +5,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "cli/cmd/table.h"
 #include "cli/doctor/doctor.h"
 #include "cli/doctor/snippet.h"
@@ -55,7 +56,7 @@ static int run_checks(struct doctor *d)
     read_resolv_conf(d);
     if (d->cli->is_json)
         puts("[");
-    for (size_t i = 0; i < sizeof(checks) / sizeof(checks[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(checks); i++) {
         if (checks[i].needs_server && d->address[0] == '\0')
             continue;
         d->check = checks[i].name;

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/buf.h"
 #include "base/duration.h"
 #include "cli/cmd/table.h"
@@ -40,7 +41,7 @@ static void write_details(const struct reply *event, struct buf *out)
         screen_text(out, reason);
     }
     bool is_audit = strcmp(reply_field_text(event, "severity", ""), "audit") == 0;
-    for (size_t i = 0; is_audit && i < sizeof(audit_fields) / sizeof(audit_fields[0]); i++) {
+    for (size_t i = 0; is_audit && i < ARRAY_LEN(audit_fields); i++) {
         const char *value = reply_field_text(event, audit_fields[i], NULL);
         if (value == NULL)
             continue;

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/duration.h"
 #include "base/minmax.h"
 #include "base/text/nearest.h"
@@ -222,7 +223,7 @@ static int check_options(struct export *x, unsigned seen)
     } rows[] = {{1U << KEY_DOMAIN, FORMAT_TAKES_DOMAIN, "--domain"},
                 {1U << KEY_NS | 1U << KEY_ZONE_TTL, FORMAT_TAKES_ZONE, "--ns and --zone-ttl"},
                 {1U << KEY_PORT, FORMAT_TAKES_PORT, "--port"}};
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         if ((seen & rows[i].keys) != 0 && (x->format->takes & rows[i].takes) == 0)
             return cli_usage(x->cli, "%s cannot be used with --format %s", rows[i].names, x->format->name);
     if (x->is_watch && x->path == NULL)

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <strings.h>
 
+#include "base/array.h"
 #include "cli/cmd/table.h"
 #include "cli/input/instance.h"
 
@@ -20,7 +21,7 @@ static bool is_status(const char *word)
 static int status_position(const struct args *a)
 {
     static const int positions[] = {2, 1, INSTANCE_OPERANDS_MAX};
-    for (size_t i = 0; i < sizeof(positions) / sizeof(positions[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(positions); i++)
         if (positions[i] < a->n_operands && is_status(a->operands[positions[i]]))
             return positions[i];
     return positions[0];

@@ -2,6 +2,7 @@
  * the values. */
 #include <stdio.h>
 
+#include "base/text/cstr.h"
 #include "cli/cmd/table.h"
 #include "cli/input/instance.h"
 #include "cli/input/service.h"
@@ -56,7 +57,7 @@ static int find_target(struct cli *cli, struct args *a, const char *const values
         return cli_usage(cli, "without an instance ID, give either --answer or --reset");
     if (has_answer) {
         int status = service_operand_shorten(cli, a->operands[0]);
-        snprintf(out->service, sizeof(out->service), "%s", a->operands[0]);
+        CSTR_COPY(out->service, a->operands[0]);
         return status;
     }
     int status = instance_search(cli, a->operands, 1, out);

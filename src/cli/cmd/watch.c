@@ -1,8 +1,8 @@
 /* rollcall watch: prints the current instances and then every change, one per line, until interrupted. */
-#include <stdio.h>
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/text/cstr.h"
 #include "cli/cmd/table.h"
 #include "cli/input/service.h"
 #include "cli/json.h"
@@ -82,7 +82,7 @@ int cli_cmd_watch(struct cli *cli, struct args *a)
 {
     struct stream s = {.cli = cli, .argv = {"WATCH"}, .argc = 1, .on_object = print_change};
     while (cli_next_option(cli, a) != NULL)
-        snprintf(s.from, sizeof(s.from), "%s", a->value);
+        CSTR_COPY(s.from, a->value);
     int status = cli_check_operands(cli, a, 0, 1);
     if (status == CLI_OK && a->n_operands > 0)
         status = service_operand_shorten(cli, a->operands[0]);

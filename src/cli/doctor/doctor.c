@@ -18,8 +18,8 @@
 #include "base/must.h"
 #include "base/text/host_port.h"
 #include "cli/doctor/snippet.h"
-#include "cli/json.h"
 #include "client/cmdline/screen.h"
+#include "base/text/number.h"
 
 #define TEXT_MAX    1024
 #define STATE_WIDTH 8

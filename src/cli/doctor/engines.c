@@ -13,6 +13,9 @@
 #include <sys/ioctl.h>
 #include <unistd.h>
 
+#include "base/array.h"
+#include "base/text/cstr.h"
+
 #define RESOLVED_UPSTREAMS       "/run/systemd/resolve/resolv.conf"
 #define NETWORKMANAGER_UPSTREAMS "/run/NetworkManager/no-stub-resolv.conf"
 #define PODMAN_CONFIG            "/etc/containers/containers.conf"
@@ -28,7 +31,7 @@ static bool can_access(const struct doctor *d, const char *path, int mode)
 static bool has_program(const struct doctor *d, const char *name)
 {
     static const char *const directories[] = {"/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin"};
-    for (size_t i = 0; i < sizeof(directories) / sizeof(directories[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(directories); i++) {
         char path[64];
         snprintf(path, sizeof(path), "%s/%s", directories[i], name);
         if (can_access(d, path, X_OK))
@@ -41,7 +44,7 @@ static bool has_program(const struct doctor *d, const char *name)
 static void find_bridge(const char *interface, struct engine *e)
 {
     struct ifreq request = {.ifr_name = ""};
-    snprintf(request.ifr_name, sizeof(request.ifr_name), "%s", interface);
+    CSTR_COPY(request.ifr_name, interface);
     int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return;
@@ -185,7 +188,7 @@ static void read_podman_config(const struct doctor *d, const char *path, struct 
     read_toml_servers(servers, e);
     e->dns_file[0] = '\0';
     if (e->n_servers > 0)
-        snprintf(e->dns_file, sizeof(e->dns_file), "%s", path);
+        CSTR_COPY(e->dns_file, path);
 }
 
 /* Reads the system's configuration files in Podman's order. */

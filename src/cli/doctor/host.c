@@ -7,6 +7,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/array.h"
+
 #define RESOLVED_SOCKET "/run/systemd/resolve/io.systemd.Resolve"
 #define NSCD_SOCKET     "/run/nscd/socket"
 
@@ -112,7 +114,7 @@ static void advise_local_resolver(struct doctor *d, const char *server)
     } programs[] = {{"dnsmasq", "dnsmasq"}, {"unbound", "unbound"}, {"CoreDNS", "coredns"}, {"9.", "bind"}};
     char program[DOCTOR_NAME_MAX] = "";
     doctor_query_version(d, server, program);
-    for (size_t i = 0; i < sizeof(programs) / sizeof(programs[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(programs); i++) {
         if (strncmp(program, programs[i].program, strlen(programs[i].program)) == 0) {
             doctor_advise(d, programs[i].snippet);
             return;

@@ -11,6 +11,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/cstr.h"
+
 #define SPACES " \t\r"
 
 enum status { SUCCESS, NOTFOUND, UNAVAIL };
@@ -106,9 +108,9 @@ static void evaluate_modules(const char *at, const struct nss_lookup *q, struct 
         }
         enum status status = module_status(module, q);
         if (status == NOTFOUND && is_mdns_module(module))
-            snprintf(out->slow_module, sizeof(out->slow_module), "%s", module);
+            CSTR_COPY(out->slow_module, module);
         if (ends_lookup(actions, status)) {
-            snprintf(out->module, sizeof(out->module), "%s", module);
+            CSTR_COPY(out->module, module);
             out->outcome = outcome_at(module);
             return;
         }

@@ -14,6 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/io/clock.h"
 #include "base/xalloc.h"
 
@@ -124,7 +125,7 @@ static void query_server(const struct doctor *d, struct buf *out, char reason[DO
         {.name = d->service, .type = DNS_AAAA, .is_tcp = true},
     };
     buf_putc(out, '\n');
-    for (size_t i = 0; i < sizeof(queries) / sizeof(queries[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(queries); i++) {
         struct dns_response r;
         struct err e = {.code = 0};
         if (doctor_query(d, queries[i], &r, &e) != 0) {

@@ -9,6 +9,8 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "base/text/cstr.h"
+
 #define RESOLVECTL      "SYSTEMD_BUS_TIMEOUT=5 SYSTEMD_COLORS=0 resolvectl 2>/dev/null "
 #define BLANKS          " \t"
 #define LINK_SERVER_MAX 48 /* buffer size for a name server as resolvectl shows it */
@@ -99,7 +101,7 @@ bool doctor_searches_services(const struct doctor *d)
 {
     char list[DOCTOR_SEARCH_MAX], *rest = NULL;
     if (environment_list(d) != NULL)
-        snprintf(list, sizeof(list), "%s", environment_list(d));
+        CSTR_COPY(list, environment_list(d));
     else
         read_host_list(d, list);
     for (char *domain = strtok_r(list, BLANKS, &rest); domain != NULL; domain = strtok_r(NULL, BLANKS, &rest))
@@ -303,7 +305,7 @@ static void check_links(struct doctor *d)
 static void check_capture(struct doctor *d, const char *domains, const char *fix)
 {
     char list[DOCTOR_SEARCH_MAX], *rest = NULL;
-    snprintf(list, sizeof(list), "%s", domains);
+    CSTR_COPY(list, domains);
     for (char *domain = strtok_r(list, BLANKS, &rest); domain != NULL; domain = strtok_r(NULL, BLANKS, &rest)) {
         if (!is_in_service_domain(d, domain))
             continue;
@@ -326,7 +328,7 @@ void doctor_search(struct doctor *d)
     if (environment_list(d) != NULL)
         check_capture(d, environment_list(d), "Remove it from the environment variable LOCALDOMAIN.");
 
-    snprintf(list, sizeof(list), "%s", d->resolv.search);
+    CSTR_COPY(list, d->resolv.search);
     for (char *domain = strtok_r(list, BLANKS, &rest); domain != NULL; domain = strtok_r(NULL, BLANKS, &rest))
         if (is_external(d, domain))
             check_domain(d, domain);

@@ -6,6 +6,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/array.h"
 #include "base/minmax.h"
 #include "cli/cluster_status.h"
 #include "cli/doctor/engines.h"
@@ -462,7 +463,7 @@ static void check_etcd_sync(struct doctor *d)
         const char *row, *detail;
     } directions[] = {{"import_stalled", "the import of services from etcd is stalled"},
                       {"export_stalled", "the export of services to etcd is stalled"}};
-    for (size_t i = 0; i < sizeof(directions) / sizeof(directions[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(directions); i++) {
         char cause[256];
         server_info_field(buf_cstr(&d->info), directions[i].row, cause, sizeof(cause));
         if (cause[0] == '\0')

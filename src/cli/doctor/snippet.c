@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/embed.h"
 #include "base/text/ascii.h"
 #include "base/xalloc.h"
@@ -42,7 +43,7 @@ void snippet_names(struct buf *out)
 static const char *fill_address(const char *at, const struct snippet_server *server, struct buf *out)
 {
     static const char *const separators[] = {":", "@", "#", " port "};
-    for (size_t i = 0; i < sizeof(separators) / sizeof(separators[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(separators); i++) {
         const char *separator = separators[i];
         if (!ascii_has_prefix(at, separator))
             continue;

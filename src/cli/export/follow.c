@@ -9,7 +9,6 @@
  * next change or a delay, respectively. */
 #include <poll.h>
 #include <signal.h>
-#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 

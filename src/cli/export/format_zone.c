@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/xalloc.h"
 #include "cli/export/format.h"
 #include "dns/srv_weights.h"
@@ -358,7 +359,7 @@ static void service(struct format_run *f, const struct catalog_service *s)
     write_named(f, s, s->folded);
     if (strcmp(format_lower(s->name, lower), s->folded) != 0)
         write_named(f, s, lower);
-    for (size_t k = 0; k < sizeof(group_kinds) / sizeof(group_kinds[0]); k++)
+    for (size_t k = 0; k < ARRAY_LEN(group_kinds); k++)
         write_groups(f, s, &group_kinds[k]);
     for (size_t i = 0; i < s->n; i++)
         write_instance(f, s, &s->instances[i]);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "cli/input/endpoint.h"
 #include "cli/input/service.h"
@@ -95,8 +96,8 @@ static void search_listing(struct instance_query *s, const char *service, struct
         s->n_matches++;
         if (s->n_matches <= CANDIDATES_MAX)
             add_candidate(&s->candidates, service, id, instance);
-        snprintf(s->match->service, sizeof(s->match->service), "%s", service);
-        snprintf(s->match->id, sizeof(s->match->id), "%s", id);
+        CSTR_COPY(s->match->service, service);
+        CSTR_COPY(s->match->id, id);
         s->match->has_id = true;
     }
     reply_fini(instances);
@@ -169,7 +170,7 @@ static bool parse_endpoint(const char *text, struct endpoint_operand *out)
 
 static int set_id(struct instance_operand *out, const char *id)
 {
-    snprintf(out->id, sizeof(out->id), "%s", id);
+    CSTR_COPY(out->id, id);
     out->has_id = true;
     return CLI_OK;
 }

@@ -1,7 +1,6 @@
 /* See service.h. */
 #include "cli/input/service.h"
 
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 

@@ -5,6 +5,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/io/backoff.h"
 #include "base/xalloc.h"
 #include "model/access/access.h"
@@ -195,7 +196,7 @@ static int send_request(const struct creation *c, struct reply *out, bool *is_in
                                 c->args->rights};
     struct backoff backoff = backoff_new();
     for (;;) {
-        int rc = call(&c->client, argv, sizeof(argv) / sizeof(argv[0]), out, e);
+        int rc = call(&c->client, argv, ARRAY_LEN(argv), out, e);
         bool is_temporary = rc == ERR_IO || rc == ERR_UNAVAILABLE || reply_is_unavailable(out);
         *is_in_doubt |= is_temporary;
         if (!is_temporary || backoff_is_exhausted(&backoff))

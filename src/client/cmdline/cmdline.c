@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/duration.h"
 #include "client/cmdline/screen.h"
 
@@ -159,7 +160,7 @@ static const char *operand_description(const char *usage, int index)
     } operands[] = {{"SERVICE", "service name"}, {"ID", "instance ID"},        {"ADDRESS", "address"}, {"PORT", "port"},
                     {"FILE", "file name"},       {"passing|", "health status"}};
     const char *word = required_word(usage, index);
-    for (size_t i = 0; i < sizeof(operands) / sizeof(operands[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(operands); i++)
         if (strncmp(word, operands[i].prefix, strlen(operands[i].prefix)) == 0)
             return operands[i].description;
     return "argument";

@@ -40,7 +40,7 @@ const char *screen_color(const char *word)
         {"passing", GREEN},      {"warning", YELLOW}, {"critical", RED}, {"starting", CYAN}, {"draining", YELLOW},
         {"maintenance", YELLOW}, {"held", YELLOW},    {"lost", RED},     {"ok", GREEN},      {"error", RED},
     };
-    for (size_t i = 0; i < sizeof(colors) / sizeof(colors[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(colors); i++) {
         size_t len = strlen(colors[i].word);
         if (strncmp(colors[i].word, word, len) == 0 && strchr(" ,", word[len]) != NULL)
             return colors[i].color;

@@ -15,6 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/fair.h"
 #include "base/hash.h"
 #include "base/minmax.h"
@@ -93,7 +94,7 @@ static uint64_t fingerprint(const struct instance *i, const struct check_spec *s
     char address[ADDRESS_TEXT_MAX];
     const char *const parts[] = {i->service->folded, i->spec->id, spec_address(i->spec, address), spec->text};
     uint64_t hash = (uint64_t)i->spec->port << 16 | index;
-    for (size_t k = 0; k < sizeof(parts) / sizeof(parts[0]); k++)
+    for (size_t k = 0; k < ARRAY_LEN(parts); k++)
         hash = hash_bytes(parts[k], strlen(parts[k]), hash);
     return hash;
 }
@@ -312,7 +313,7 @@ static void finish(struct confirmer *c, struct confirmation *x)
 static void raise_alert(struct confirmer *c, const char *id, const char *reason)
 {
     if (c->partition[0] == '\0') {
-        (void)snprintf(c->partition, sizeof(c->partition), "%.*s", ERR_TEXT_MAX - 1, reason);
+        snprintf(c->partition, sizeof(c->partition), "%.*s", ERR_TEXT_MAX - 1, reason);
         context_log(c->ctx, LOG_LEVEL_WARN, "instance_unreachable", id, reason);
         cluster_store_suspend_rebalancing(c->deps.store, true); /* The instances would only have to move back. */
     }
@@ -324,11 +325,11 @@ static void refute(struct confirmer *c, struct confirmation *x, const struct pro
 {
     char output[CHECK_OUTPUT_MAX];
     if (x->is_suspect) {
-        (void)snprintf(output, sizeof(output), "node %.64s cannot reach %s/%s, but node %.64s can",
-                       c->ctx->options.node, x->service, x->id, verdict->from);
+        snprintf(output, sizeof(output), "node %.64s cannot reach %s/%s, but node %.64s can", c->ctx->options.node,
+                 x->service, x->id, verdict->from);
         raise_alert(c, x->id, output);
     } else {
-        (void)snprintf(output, sizeof(output), "reported by node %.64s", verdict->from);
+        snprintf(output, sizeof(output), "reported by node %.64s", verdict->from);
     }
     c->n_refuted++;
     x->result.u.probe.result = (struct probe_result){.status = verdict->status, .summary = output};
@@ -424,11 +425,11 @@ static void describe_partition(const struct confirmer *c, char out[ERR_TEXT_MAX]
         }
     }
     if (n_nodes == 1)
-        (void)snprintf(out, ERR_TEXT_MAX, "node %.64s cannot reach node %.64s, although both reach etcd",
-                       c->ctx->options.node, example->name);
+        snprintf(out, ERR_TEXT_MAX, "node %.64s cannot reach node %.64s, although both reach etcd",
+                 c->ctx->options.node, example->name);
     else if (n_nodes > 1)
-        (void)snprintf(out, ERR_TEXT_MAX, "node %.64s cannot reach %u nodes that reach etcd, such as %.64s",
-                       c->ctx->options.node, n_nodes, example->name);
+        snprintf(out, ERR_TEXT_MAX, "node %.64s cannot reach %u nodes that reach etcd, such as %.64s",
+                 c->ctx->options.node, n_nodes, example->name);
 }
 
 void confirm_status(const struct confirmer *c, struct cluster_status *out)

@@ -4,12 +4,12 @@
  * Each scan divides the budget among the tokens by what they needed in the previous one. */
 #include "cluster/health/stand_in.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/fair.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "control/core/core.h"
 #include "control/health/budget.h"
 #include "nameserver/publish/publish.h"
@@ -63,7 +63,7 @@ static struct token_rates *rates_of(struct stand_ins *s, const struct instance *
     struct token_rates *token = calloc(1, sizeof(*token));
     if (token == NULL)
         return NULL;
-    (void)snprintf(token->name, sizeof(token->name), "%s", name);
+    CSTR_COPY(token->name, name);
     allot(token, BUDGET);
     list_push(&s->tokens, &token->total.link);
     return token;

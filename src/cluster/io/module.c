@@ -11,11 +11,12 @@
 
 #include <arpa/inet.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/io/clock.h"
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "cluster/io/private.h"
 #include "platform/config/digest.h"
 #include "platform/etcd/io/open.h"
@@ -52,7 +53,7 @@ static void on_log(void *arg, int level, const char *event, const char *subject,
         {"invalid_etcd_value", "key", "reason"},
         {"sync_completed", "instances", NULL},
     };
-    for (size_t i = 0; i < sizeof(keys) / sizeof(keys[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
         if (strcmp(event, keys[i].event) == 0) { /* A key of NULL ends the list of pairs. */
             log_event((enum log_level)level, event, keys[i].subject_key, subject, keys[i].detail_key, detail, NULL);
             return;
@@ -143,14 +144,14 @@ static int load(struct config *c, void **files, struct err *e)
 static void set_identity(struct local_node *n)
 {
     if (n->config->address != NULL)
-        snprintf(n->address, sizeof(n->address), "%s", n->config->address);
+        CSTR_COPY(n->address, n->config->address);
     else
         listen_text(&n->deps.sockets->registry.at[config_node_listener(n->server_config)], n->address);
     struct config_listen at;
     if (config_listen_parse(n->address, &at, NULL) == 0)
         inet_ntop(at.is_v6 ? AF_INET6 : AF_INET, at.address, n->ip, sizeof(n->ip));
     if (n->config->node != NULL)
-        snprintf(n->name, sizeof(n->name), "%s", n->config->node);
+        CSTR_COPY(n->name, n->config->node);
     else if (gethostname(n->name, sizeof(n->name) - 1) != 0)
         n->name[0] = '\0'; /* cluster_new rejects an empty name. */
 }

@@ -24,6 +24,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/io/timer.h"
 #include "base/list.h"
 #include "base/log.h"
 #include "base/minmax.h"
@@ -145,8 +146,7 @@ static void complete(struct peer_pool *p, struct peer_call *q, int code, uint32_
     q->peer = NULL;
     if (code == ERR_UNAVAILABLE && !q->is_ping)
         p->counts.failed++;
-    list_remove(&q->link);
-    list_push(&p->completed, &q->link);
+    list_move(&p->completed, &q->link);
     if (!ev_is_active(&p->completion)) {
         ev_timer_set(&p->completion, 0., 0.);
         ev_timer_start(p->options.loop, &p->completion);
@@ -179,11 +179,9 @@ static void run_callbacks(struct peer_pool *p)
 
     list_init(&batch);
     list_splice(&batch, &p->completed);
-    while (!list_is_empty(&batch)) {
-        struct peer_call *q = CONTAINER_OF(batch.next, struct peer_call, link);
+    LIST_WHILE_FIRST (struct peer_call, q, &batch, link) {
         struct peer_call result = *q; /* The callback may reuse the slot. */
-        list_remove(&q->link);
-        list_push(&p->free, &q->link);
+        list_move(&p->free, &q->link);
         p->n_busy--;
         const char *text = result.text;
         if (text == NULL)
@@ -216,8 +214,8 @@ static void disconnect(struct peer *peer)
         peer->peers->counts.connected--;
     peer->is_verified = false;
     peer->state = PEER_CLOSED;
-    while (!list_is_empty(&peer->pending))
-        fail_request(peer->peers, CONTAINER_OF(peer->pending.next, struct peer_call, link), peer);
+    LIST_WHILE_FIRST (struct peer_call, first, &peer->pending, link)
+        fail_request(peer->peers, first, peer);
 }
 
 /* Returns true if the error means that the host has neither accepted nor refused the connection. */
@@ -355,7 +353,7 @@ static int read_replies(struct peer *peer, struct err *reason)
     ssize_t n;
 
     if (to == NULL)
-        return err_set(reason, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(reason, ERR_NOMEM);
     n = transport_read(peer->io.fd, peer->tls, to, READ_MAX, reason);
     if (n < 0)
         peer->is_turned_away = peer->tls != NULL;
@@ -575,8 +573,7 @@ static void send_request(struct peers *peers, const struct peer_address *to, con
  * broken: it is closed, and all its requests fail. */
 static void expire_requests(struct peer *peer)
 {
-    while (!list_is_empty(&peer->pending)) {
-        struct peer_call *q = CONTAINER_OF(peer->pending.next, struct peer_call, link);
+    LIST_WHILE_FIRST (struct peer_call, q, &peer->pending, link) {
         if (q->deadline_ms > now_ms(peer->peers))
             return;
         if (peer->received_ms < q->sent_ms) {
@@ -611,9 +608,7 @@ static void arm_timer(struct peer_pool *p, uint64_t deadline_ms)
         return;
     if (deadline_ms > now_ms(p))
         wait_ms = deadline_ms - now_ms(p);
-    ev_timer_stop(p->options.loop, &p->timer);
-    ev_timer_set(&p->timer, (double)wait_ms / 1e3, 0.);
-    ev_timer_start(p->options.loop, &p->timer);
+    timer_restart(p->options.loop, &p->timer, (double)wait_ms / 1e3);
     p->timer_ms = deadline_ms;
 }
 
@@ -660,8 +655,8 @@ void peers_free(struct peers *peers)
     if (peers == NULL)
         return;
     struct peer_pool *p = pool_of(peers);
-    while (!list_is_empty(&p->peers))
-        free_peer(CONTAINER_OF(p->peers.next, struct peer, link));
+    LIST_WHILE_FIRST (struct peer, first, &p->peers, link)
+        free_peer(first);
     LIST_FOR_EACH (struct peer_call, request, &p->completed, link)
         free(request->text);
     ev_timer_stop(p->options.loop, &p->timer);

@@ -20,7 +20,7 @@
 /* Writes a key that sorts nodes in election order: the leader first, then by name. */
 static void sort_key(const struct cluster_node *node, char out[HOST_NAME_SIZE + 1])
 {
-    (void)snprintf(out, HOST_NAME_SIZE + 1, "%c%s", node->is_leader ? '0' : '1', node->name);
+    snprintf(out, HOST_NAME_SIZE + 1, "%c%s", node->is_leader ? '0' : '1', node->name);
 }
 
 /* Finds the live node that follows reporter.after in election order, and advances that cursor. If there is none, resets

@@ -29,8 +29,8 @@ void node_snapshot_init(struct local_node *n)
     s->file.source = hash_bytes(c->prefix, strlen(c->prefix), 0);
     for (size_t i = 0; i < c->n_endpoints; i++)
         s->file.source += hash_bytes(c->endpoints[i], strlen(c->endpoints[i]), 0);
-    (void)snprintf(s->path, sizeof(s->path), "%s/snapshot-%s-%016" PRIx64 ".db", n->server_config->server.state_dir,
-                   n->name, s->file.source);
+    snprintf(s->path, sizeof(s->path), "%s/snapshot-%s-%016" PRIx64 ".db", n->server_config->server.state_dir, n->name,
+             s->file.source);
     s->file.path = s->path;
 }
 

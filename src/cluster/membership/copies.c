@@ -7,9 +7,10 @@
  * The copies also give the common feature level, because they include the nodes that are down and may return. */
 #include "cluster/membership/private.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+#include "base/text/cstr.h"
 
 static struct key_copy *find_copy(const struct membership *m, const char *name)
 {
@@ -25,8 +26,8 @@ static int add_copy(struct membership *m, const char *name, const struct node_va
     struct key_copy *copy = malloc(sizeof(*copy) + name_size);
     if (copy == NULL)
         return ERR_NOMEM;
-    (void)snprintf(copy->address, sizeof(copy->address), "%s", value->address);
-    (void)snprintf(copy->token, sizeof(copy->token), "%s", value->token);
+    CSTR_COPY(copy->address, value->address);
+    CSTR_COPY(copy->token, value->token);
     copy->staleness_ms = timing_of_key(value);
     copy->feature_level = value->feature_level;
     memcpy(copy->name, name, name_size);

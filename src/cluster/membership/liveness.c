@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
 #include "base/text/host_port.h"
 
 #define PINGS 6 /* Average number of opportunities to ping in a grace period. */
@@ -43,7 +44,7 @@ void node_set_host(struct node *n, const char *address)
     char host[IP_ADDRESS_TEXT_MAX];
     struct host_port parts;
     (void)host_port_split(address, NULL, &parts);
-    (void)snprintf(host, sizeof(host), "%.*s", (int)sizeof(host) - 1, parts.host);
+    snprintf(host, sizeof(host), "%.*s", (int)sizeof(host) - 1, parts.host);
     if (strcmp(host, n->owner.host) == 0)
         return;
     strcpy(n->owner.host, host);
@@ -53,7 +54,7 @@ void node_set_host(struct node *n, const char *address)
 void node_assume_host(struct node *n, const char *host)
 {
     if (n->owner.host[0] == '\0')
-        (void)snprintf(n->owner.host, sizeof(n->owner.host), "%s", host);
+        CSTR_COPY(n->owner.host, host);
 }
 
 void liveness_init(struct membership *m)

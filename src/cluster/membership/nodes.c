@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "cluster/fields.h"
 
@@ -18,7 +19,7 @@ static const struct record_field rows[] = {
     {"staleness_ms", offsetof(struct node_value, staleness_ms), true},
     {"feature_level", offsetof(struct node_value, feature_level), true},
 };
-#define N_ROWS (sizeof(rows) / sizeof(rows[0]))
+#define N_ROWS ARRAY_LEN(rows)
 
 /* ── lifecycle ── */
 
@@ -27,7 +28,7 @@ static void create_token(struct membership *m)
 {
     uint64_t high = rng_u64(&m->ctx->rng);
     uint64_t low = rng_u64(&m->ctx->rng);
-    (void)snprintf(m->session.token, sizeof(m->session.token), "%016" PRIx64 "%016" PRIx64, high, low);
+    snprintf(m->session.token, sizeof(m->session.token), "%016" PRIx64 "%016" PRIx64, high, low);
     m->session.status.token = m->session.token;
 }
 
@@ -174,7 +175,7 @@ int node_set_digest(struct node *n, const char *value, size_t len)
 
 void node_set_forget_mark(struct node *n, const char *value, size_t len)
 {
-    (void)snprintf(n->forget_mark, sizeof(n->forget_mark), "%.*s", (int)len, value);
+    snprintf(n->forget_mark, sizeof(n->forget_mark), "%.*s", (int)len, value);
     n->is_forgotten = mark_applies(n);
 }
 

@@ -10,8 +10,9 @@
  * replies. Otherwise it overwrites the key, and the older process must exit when it sees that. */
 #include "cluster/membership/private.h"
 
-#include <stdio.h>
 #include <string.h>
+
+#include "base/text/cstr.h"
 
 #define RANDOM_BITS      20   /* The low bits of an incarnation. */
 #define RENEWALS_PER_TTL 3    /* Keepalives per session duration. */
@@ -120,8 +121,8 @@ static void note_holder(struct membership *m, const struct node_value *value)
     if (strcmp(value->token, s->holder.token) != 0)
         s->holder.proven_ms = 0;
     s->holder.revision = claim_revision(s);
-    (void)snprintf(s->holder.address, sizeof(s->holder.address), "%s", value->address);
-    (void)snprintf(s->holder.token, sizeof(s->holder.token), "%s", value->token);
+    CSTR_COPY(s->holder.address, value->address);
+    CSTR_COPY(s->holder.token, value->token);
 }
 
 /* Handles a server at the holder's address that may or may not be the holder. Only a running process renews its

@@ -79,8 +79,7 @@ static bool has_waited_for_rank(const struct cluster_store *s, const struct key 
 static struct key *rotate_keys(struct key_owner *owner)
 {
     struct key *k = CONTAINER_OF(owner->keys.next, struct key, link);
-    list_remove(&k->link);
-    list_push(&owner->keys, &k->link);
+    list_move(&owner->keys, &k->link);
     return k;
 }
 

@@ -21,7 +21,7 @@ void barriers_event(struct barriers *b, const char *name, const struct etcd_kv *
 {
     char canonical[8];
     unsigned barrier = (unsigned)(number_at_start(name) % BARRIERS);
-    (void)snprintf(canonical, sizeof(canonical), "%u", barrier);
+    snprintf(canonical, sizeof(canonical), "%u", barrier);
     if (strcmp(name, canonical) != 0)
         return;
     b->revisions[barrier] = is_delete ? 0 : kv->mod_revision;

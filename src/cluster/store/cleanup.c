@@ -3,8 +3,9 @@
  * revision. */
 #include "cluster/store/private.h"
 
-#include <stdio.h>
 #include <string.h>
+
+#include "base/text/cstr.h"
 
 /* Interval between scans for expired re-registration blocks. Blocks also stay this much longer, for clock skew. */
 #define SWEEP_MS       60000
@@ -26,7 +27,7 @@ static void on_compacted(void *arg, int code, const char *reason)
     }
     if (s->compaction_error[0] == '\0')
         context_log(s->ctx, LOG_LEVEL_WARN, "compaction_failed", "etcd", reason);
-    (void)snprintf(s->compaction_error, sizeof(s->compaction_error), "%s", reason);
+    CSTR_COPY(s->compaction_error, reason);
     s->cleanup.retry_ms = context_schedule_in(s->ctx, COMPACT_RETRY_MS);
 }
 

@@ -12,6 +12,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
@@ -339,9 +340,9 @@ static void name_of(const struct cluster_store *s, const struct etcd_kv *kv, cha
         if (!ascii_has_prefix(out, KEY_INSTANCES "/"))
             return;
     }
-    for (size_t i = 0; i < sizeof(counted) / sizeof(counted[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(counted); i++)
         if (len >= strlen(counted[i]) && ascii_has_prefix(name, counted[i]))
-            (void)snprintf(out, KEY_MAX, "%s%016" PRIx64, counted[i], hash_bytes(name, len, s->ctx->options.seed));
+            snprintf(out, KEY_MAX, "%s%016" PRIx64, counted[i], hash_bytes(name, len, s->ctx->options.seed));
 }
 
 /* Returns the path within a key name: "web/a" for "instances/web/a", and "/KIND/KEY", with its leading slash, for

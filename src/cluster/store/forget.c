@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "control/notify/senders.h"
 
 #define NO_PROCESS "-"
@@ -15,7 +16,7 @@
 
 static void mark_key(const char *name, char out[KV_KEY_MAX])
 {
-    (void)snprintf(out, KV_KEY_MAX, KV_FORGOTTEN "%s", name);
+    snprintf(out, KV_KEY_MAX, KV_FORGOTTEN "%s", name);
 }
 
 int cluster_store_forget(struct cluster_store *s, const char *name, struct err *e)
@@ -31,7 +32,7 @@ int cluster_store_forget(struct cluster_store *s, const char *name, struct err *
         mark = n->token;
     mark_key(name, key);
     if (cluster_kv_put(&s->interface, key, mark, strlen(mark)) != 0)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     return 0;
 }
 
@@ -59,7 +60,7 @@ static void purge(struct cluster_store *s, const struct node *n)
 {
     static const char *const directories[] = {KEY_HOLDERS, KEY_STATE KV_REACHED, KEY_STATE KV_DIGEST,
                                               KEY_STATE SENDERS_KEY};
-    enum { N_KEYS = sizeof(directories) / sizeof(directories[0]) };
+    enum { N_KEYS = ARRAY_LEN(directories) };
     struct etcd *etcd = s->ctx->deps.etcd;
     char node_key[KEY_MAX], keys[N_KEYS][KEY_MAX];
     struct etcd_op ops[N_KEYS];

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/array.h"
 #include "cluster/fields.h"
 
 static const struct record_field rows[] = {
@@ -15,7 +16,7 @@ static const struct record_field rows[] = {
     {"cluster", offsetof(struct epoch, cluster), true},
     {"offset", offsetof(struct epoch, offset), true},
 };
-#define N_ROWS (sizeof(rows) / sizeof(rows[0]))
+#define N_ROWS ARRAY_LEN(rows)
 
 struct epoch epoch_parse(const struct etcd_kv *kv)
 {
@@ -38,11 +39,11 @@ static void refuse(struct cluster_store *s, uint64_t format)
     char found[48] = "no format version";
     char reason[ERR_TEXT_MAX];
     if (format != 0)
-        (void)snprintf(found, sizeof(found), "format version %" PRIu64, format);
-    (void)snprintf(reason, sizeof(reason),
-                   "the data in etcd has %s, but this rollcalld supports only version %d; "
-                   "use the rollcalld that wrote it, or another [etcd] prefix",
-                   found, ETCD_FORMAT);
+        snprintf(found, sizeof(found), "format version %" PRIu64, format);
+    snprintf(reason, sizeof(reason),
+             "the data in etcd has %s, but this rollcalld supports only version %d; "
+             "use the rollcalld that wrote it, or another [etcd] prefix",
+             found, ETCD_FORMAT);
     if (s->replica.format != FORMAT_REFUSED)
         context_log(s->ctx, LOG_LEVEL_ERROR, "unknown_etcd_format", "etcd", reason);
     s->replica.format = FORMAT_REFUSED;

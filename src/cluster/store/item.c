@@ -37,7 +37,6 @@ void item_complete(struct cluster_store *s, struct item *i, enum store_update_ki
     i->update.kind = kind;
     i->update.code = code;
     i->update.text = text;
-    list_remove(&i->link);
-    list_push(&s->updates.results, &i->link);
+    list_move(&s->updates.results, &i->link);
     context_wake(s->ctx);
 }

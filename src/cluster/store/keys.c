@@ -134,7 +134,7 @@ void key_free(struct cluster_store *s, struct key *k)
 
 void setting_path(const struct registry_setting *setting, char out[KEY_MAX])
 {
-    (void)snprintf(out, KEY_MAX, "/%s/%s", setting_kind_name(setting->kind), setting->key);
+    snprintf(out, KEY_MAX, "/%s/%s", setting_kind_name(setting->kind), setting->key);
 }
 
 bool setting_path_parse(const char *path, struct registry_setting *out)

@@ -68,7 +68,7 @@ int cluster_store_save_reached(struct cluster_store *s, const struct node *n)
 {
     char key[KV_KEY_MAX];
     const char *self = s->ctx->options.node;
-    (void)snprintf(key, sizeof(key), KV_REACHED "%s", n->name);
+    snprintf(key, sizeof(key), KV_REACHED "%s", n->name);
     return cluster_kv_put(&s->interface, key, self, strlen(self));
 }
 
@@ -83,7 +83,7 @@ void cluster_store_publish_digest(struct cluster_store *s, const char *digest)
     const struct node *self = membership_self(s->membership);
     if (!cluster_store_is_current(s) || (self->digest != NULL && strcmp(self->digest, digest) == 0))
         return;
-    (void)snprintf(key, sizeof(key), KV_DIGEST "%s", self->name);
+    snprintf(key, sizeof(key), KV_DIGEST "%s", self->name);
     if (!cluster_kv_is_queued(s, key))
         (void)!cluster_kv_put(&s->interface, key, digest, strlen(digest)); /* The next call tries again. */
 }
@@ -248,7 +248,7 @@ static int report_change(struct cluster_store *s, const char *key, const void *v
 int cluster_kv_recall_digest(struct cluster_store *s, struct node *n)
 {
     char key[KV_KEY_MAX];
-    (void)snprintf(key, sizeof(key), KV_DIGEST "%s", n->name);
+    snprintf(key, sizeof(key), KV_DIGEST "%s", n->name);
     const struct kv_entry *entry = kv_find(&s->kv.stored, key);
     if (entry == NULL || n->digest != NULL)
         return 0;

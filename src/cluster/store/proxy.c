@@ -6,7 +6,6 @@
  * unreachable, so that the connections to the other nodes keep room for other tokens and for pings. */
 #include "cluster/store/private.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #define PROXY_MS 1000 /* Timeout of a proxied request, during which the client waits. */

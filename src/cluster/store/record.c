@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "cluster/fields.h"
 #include "model/registry/cluster/host.h"
 #include "model/registry/registry.h"
@@ -37,7 +38,7 @@ static const struct record_field rows[] = {
     {"weight", TEXT(in.weight)},    {"priority", TEXT(in.priority)},
     {"lease_ms", NUMBER(lease_ms)}, {"blocked_until_ms", NUMBER(blocked_until_ms)},
 };
-#define N_ROWS (sizeof(rows) / sizeof(rows[0]))
+#define N_ROWS ARRAY_LEN(rows)
 
 size_t record_path(const char *service, const char *id, char out[RECORD_PATH_MAX])
 {
@@ -52,7 +53,7 @@ bool record_path_is_valid(const char *path)
     const char *slash = strchr(path, '/');
     if (slash == NULL || strlen(path) >= RECORD_PATH_MAX)
         return false;
-    (void)snprintf(service, sizeof(service), "%.*s", (int)(slash - path), path);
+    snprintf(service, sizeof(service), "%.*s", (int)(slash - path), path);
     if (service_name_check(service, NULL) != 0 || instance_id_check(slash + 1, NULL) != 0)
         return false;
     (void)record_path(service, slash + 1, expected);
@@ -63,7 +64,7 @@ bool record_path_is_valid(const char *path)
 
 static const char *format_number(uint16_t n, char out[NUMBER_SIZE])
 {
-    (void)snprintf(out, NUMBER_SIZE, "%u", n);
+    snprintf(out, NUMBER_SIZE, "%u", n);
     return out;
 }
 
@@ -193,7 +194,7 @@ int record_read(struct record_reader *r, const char *path, const char *value, si
     buf_append(&r->text, value, len);
     buf_putc(&r->text, '\0');
     if (r->text.failed)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     int rc = fields_parse(rows, N_ROWS, (char *)r->text.data, &h, &attributes, e);
     if (rc != 0)
         return rc;

@@ -5,7 +5,6 @@
 #include "cluster/store/relay.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/text/ascii.h"
 #include "dns/wire.h"

@@ -68,7 +68,7 @@ static int complete_resync(struct cluster_store *s)
     rc = sweep_nodes(s);
     if (rc != 0)
         return rc;
-    (void)snprintf(n_keys, sizeof(n_keys), "%zu", s->keys.by_path.len - s->keys.n_settings);
+    snprintf(n_keys, sizeof(n_keys), "%zu", s->keys.by_path.len - s->keys.n_settings);
     context_log(s->ctx, LOG_LEVEL_INFO, "sync_completed", n_keys, "");
     cluster_kv_sweep(s);
     s->audit.from = replica->resync_revision; /* A resync counts as an audit. */

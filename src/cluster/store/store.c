@@ -1,10 +1,10 @@
 /* Lifecycle, store interface and status. private.h describes the other files. */
 #include "cluster/store/private.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "cluster/membership/messages.h"
 
 /* ── lifecycle ── */
@@ -220,7 +220,7 @@ static void store_status(struct store *interface, struct store_status *out)
                                  .writes = s->counts.writes,
                                  .commits = s->counts.transactions,
                                  .waiting = s->writes.by_path.len};
-    (void)snprintf(out->error, sizeof(out->error), "%s", s->ctx->etcd_error);
+    CSTR_COPY(out->error, s->ctx->etcd_error);
 }
 
 const struct store_vtable store_cluster = {

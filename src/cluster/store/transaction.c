@@ -9,6 +9,7 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "cluster/fields.h"
 
 #define BARRED_MAX 3 /* A create that its barrier has stopped this often is sent without it. */
@@ -20,7 +21,7 @@ static const struct record_field last_rows[] = {
     {"reason", offsetof(struct last_writer, reason), true},
     {"epoch", offsetof(struct last_writer, epoch), true},
 };
-#define N_LAST_ROWS (sizeof(last_rows) / sizeof(last_rows[0]))
+#define N_LAST_ROWS ARRAY_LEN(last_rows)
 
 struct last_writer last_writer_parse(const struct cluster_store *s, const struct etcd_kv *kv)
 {

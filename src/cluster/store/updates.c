@@ -5,7 +5,6 @@
  * If an event cannot be queued for lack of memory, the caller triggers a resync. */
 #include "cluster/store/private.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/minmax.h"

@@ -130,8 +130,7 @@ static struct write *pass_next(struct queue_pass *pass)
 /* Takes the write out of its batch, so that it is sent again. */
 static void move_to_resends(struct cluster_store *s, struct write *w)
 {
-    list_remove(&w->item.link);
-    list_push(&s->writes.resends, &w->item.link);
+    list_move(&s->writes.resends, &w->item.link);
     w->batch = NULL;
 }
 
@@ -598,8 +597,7 @@ static void fill_batch(struct cluster_store *s, struct batch *b)
         b->n_sent++;
         n_bytes += w->value_len;
         w->batch = b;
-        list_remove(&w->item.link);
-        list_push(&b->writes, &w->item.link);
+        list_move(&b->writes, &w->item.link);
     }
 }
 

@@ -67,8 +67,8 @@ static void on_granted(void *arg, int code, const char *reason, int64_t lease, i
         note_failure(x, reason);
     } else if (x->is_writer) { /* Otherwise the unused lease expires by itself. */
         x->lease = lease;
-        while (!list_is_empty(&x->synced))
-            export_key_queue(x, CONTAINER_OF(x->synced.next, struct export_key, link));
+        LIST_WHILE_FIRST (struct export_key, first, &x->synced, link)
+            export_key_queue(x, first);
     }
     x->sink.wake(x->sink.arg);
 }

@@ -192,7 +192,7 @@ static void add_json_meta(struct import_fields *p, const char *key, const json_t
         return;
     if (json_is_integer(value)) {
         char *text = p->meta_values[p->in.n_meta];
-        (void)snprintf(text, NUMBER_TEXT_MAX, "%lld", (long long)json_integer_value(value));
+        snprintf(text, NUMBER_TEXT_MAX, "%lld", (long long)json_integer_value(value));
         add_meta(p, key, text);
     } else if (json_is_boolean(value)) {
         add_meta(p, key, json_is_true(value) ? "true" : "false");

@@ -1,10 +1,10 @@
 #include "control/health/budget.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 
 #define MS_PER_HOUR     3600000
 #define BUDGET_PER_HOUR ((uint64_t)BUDGET_COST_PER_S * 3600)
@@ -35,7 +35,7 @@ struct budget_account *budget_get(struct probe_budget *b, const char *token)
     if (a == NULL)
         return NULL;
     *a = (struct budget_account){.budget = b, .refs = 1};
-    snprintf(a->token, sizeof(a->token), "%s", token);
+    CSTR_COPY(a->token, token);
     list_push(&b->accounts, &a->demand.link);
     b->n_accounts++;
     return a;

@@ -2,6 +2,8 @@
 
 #include <string.h>
 
+#include "base/array.h"
+
 #define ETCD_PEER_PORT 2380
 #define MAPPED_V4_AT   12 /* offset of the IPv4 address in ::ffff:a.b.c.d */
 
@@ -129,7 +131,7 @@ const char *guard_denial(const struct guard *g, enum probe_reach reach, const st
         allowed_bits = longest_match(g->config.allow, g->config.n_allow, a);
     if (allowed_bits < 0)
         return "denied: the address is not in [health] allow";
-    int denied_bits = longest_match(denied, sizeof(denied) / sizeof(denied[0]), a);
+    int denied_bits = longest_match(denied, ARRAY_LEN(denied), a);
     if (allowed_bits < denied_bits)
         return "denied: link-local, multicast or metadata address; see [health] allow";
     if (reach < REACH_LOOPBACK && guard_is_loopback(a))

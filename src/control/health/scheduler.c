@@ -156,8 +156,7 @@ void health_free(struct health *h)
     budget_fini(&h->budget);
     budget_fini(&h->stand_in_budget);
     run_free(h->last);
-    while (!list_is_empty(&h->plans)) {
-        struct plan *plan = CONTAINER_OF(h->plans.next, struct plan, link);
+    LIST_WHILE_FIRST (struct plan, plan, &h->plans, link) {
         list_remove(&plan->link);
         free(plan);
     }

@@ -131,8 +131,8 @@ int alerts_init(struct alert_table *table, uint64_t hash_key)
 
 void alerts_fini(struct alert_table *table)
 {
-    while (!list_is_empty(&table->all))
-        alerts_remove(table, CONTAINER_OF(table->all.next, struct alert, link));
+    LIST_WHILE_FIRST (struct alert, first, &table->all, link)
+        alerts_remove(table, first);
     map_fini(&table->by_key);
     fair_fini(&table->shares);
 }
@@ -198,8 +198,7 @@ static void mark_changed(struct alert_table *table, struct alert *alert)
 {
     table->n_changes++;
     alert->change = table->n_changes;
-    list_remove(&alert->link);
-    list_push(&table->all, &alert->link);
+    list_move(&table->all, &alert->link);
 }
 
 int alerts_add(struct alert_table *table, struct alert_record *r, struct alert **out)
@@ -337,14 +336,12 @@ static void stamp_evictable(struct alert_table *table, uint64_t now_ms)
 void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms)
 {
     stamp_evictable(table, now_ms);
-    while (!list_is_empty(&table->evictable)) {
-        struct alert *oldest = CONTAINER_OF(table->evictable.next, struct alert, evictable);
+    LIST_WHILE_FIRST (struct alert, oldest, &table->evictable, evictable) {
         if (now_ms - oldest->evictable_ms < after_ms)
             return;
         if (has_pending_notification(oldest)) { /* Keep it for another period. */
             oldest->evictable_ms = now_ms;
-            list_remove(&oldest->evictable);
-            list_push(&table->evictable, &oldest->evictable);
+            list_move(&table->evictable, &oldest->evictable);
         } else {
             alerts_remove(table, oldest);
         }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/text/cstr.h"
 
 #define DAY_US            (INT64_C(24) * 3600 * 1000000)
 #define EXPIRY_WARNING_US (30 * DAY_US)
@@ -23,7 +24,7 @@ static struct certificate *find_or_add(struct certificates *all, const char *nam
     if (all->n == CERTIFICATES_MAX)
         return NULL;
     struct certificate *c = &all->items[all->n++];
-    (void)snprintf(c->name, sizeof(c->name), "%s", name);
+    CSTR_COPY(c->name, name);
     return c;
 }
 
@@ -43,7 +44,7 @@ void certificates_report(struct certificates *all, const char *name, uint64_t ex
     c->expiry_us = expiry_us;
     c->is_reported = true;
     char reason[64], date[CLOCK_TEXT_MAX];
-    (void)snprintf(reason, sizeof(reason), "expires at %s", clock_format(expiry_us, CLOCK_ISO, date));
+    snprintf(reason, sizeof(reason), "expires at %s", clock_format(expiry_us, CLOCK_ISO, date));
     struct condition condition = {.subject = c->name, .severity = SEVERITY_WARNING};
     if (expires_soon(c, wall_us))
         condition.reason = reason;
@@ -86,7 +87,7 @@ static void emit_certificates(const void *values, struct metric_sink *sink)
         const struct certificate *c = &v->all->items[i];
         char index[24], date[CLOCK_TEXT_MAX];
         int64_t days_left = ((int64_t)c->expiry_us - (int64_t)v->wall_us) / DAY_US;
-        (void)snprintf(index, sizeof(index), "%zu", i);
+        snprintf(index, sizeof(index), "%zu", i);
         metric_field(sink, index, "name=%s,expires=%s,days_left=%" PRId64, c->name,
                      clock_format(c->expiry_us, CLOCK_ISO, date), days_left);
         metric_sample(sink, c->expiry_us / 1000, "certificate", c->name, NULL);

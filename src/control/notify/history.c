@@ -54,7 +54,7 @@ void history_load(struct history *h, const char *key, const void *value, size_t 
 static void save_chunk(struct history *h, uint32_t chunk, const void *value, size_t len)
 {
     char key[sizeof(HISTORY_KEY "4294967295")];
-    (void)snprintf(key, sizeof(key), HISTORY_KEY "%010" PRIu32, chunk);
+    snprintf(key, sizeof(key), HISTORY_KEY "%010" PRIu32, chunk);
     h->callbacks.save(h->callbacks.arg, key, value, len);
 }
 

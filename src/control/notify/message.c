@@ -10,7 +10,7 @@
 
 char *notify_message_id(const struct notify_message *m, char out[NOTIFY_ID_LEN + 1])
 {
-    (void)snprintf(out, NOTIFY_ID_LEN + 1, "%016" PRIx64, m->id);
+    snprintf(out, NOTIFY_ID_LEN + 1, "%016" PRIx64, m->id);
     return out;
 }
 

@@ -22,6 +22,7 @@
 #include "base/backoff.h"
 #include "base/clock.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 
 #define BACKOFF_MIN_MS 1000 /* initial retry delay; doubles with each failure */
 #define BACKOFF_MAX_MS (5 * 60 * 1000)
@@ -347,7 +348,7 @@ bool notify_sent(struct notify *n, const char *notifier, uint64_t message, const
     const char *reason = o->reason;
     if (reason[0] == '\0')
         reason = err_string(o->code);
-    (void)snprintf(to->failing, sizeof(to->failing), "%s", reason);
+    CSTR_COPY(to->failing, reason);
     back_off(to, o, t);
     return is_first;
 }
@@ -516,9 +517,9 @@ uint64_t notify_bit_of(const struct notify *n, const char *id)
 static void format_id(const struct notify *n, const struct config_notify *c, char out[NOTIFY_NOTIFIER_ID_MAX + 1])
 {
     if (n->is_clustered)
-        (void)snprintf(out, NOTIFY_NOTIFIER_ID_MAX + 1, "%s@%08" PRIx32, c->name, notify_config_hash(c));
+        snprintf(out, NOTIFY_NOTIFIER_ID_MAX + 1, "%s@%08" PRIx32, c->name, notify_config_hash(c));
     else
-        (void)snprintf(out, NOTIFY_NOTIFIER_ID_MAX + 1, "%s", c->name);
+        snprintf(out, NOTIFY_NOTIFIER_ID_MAX + 1, "%s", c->name);
 }
 
 static const struct config_notify *section_of(const char *name, const struct config_notify *sections, size_t count)

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/text/ascii.h"
 #include "base/text/number.h"
@@ -114,7 +115,7 @@ static int url_set(const struct option *row, const char *value, void *base, stru
         return err_set(e, ERR_BADARG, "the URL is too long: at most %llu bytes", (unsigned long long)row->max);
     char authority[CONFIG_HOST_MAX + sizeof(":65535")];
     size_t len = strcspn(rest, "/?#");
-    (void)snprintf(authority, sizeof(authority), "%.*s", (int)len, rest);
+    snprintf(authority, sizeof(authority), "%.*s", (int)len, rest);
     if (len >= sizeof(authority) || !is_host_and_port(authority))
         return err_set(e, ERR_BADARG,
                        "expected host or host:port after the scheme; put credentials in user and password_file");
@@ -226,7 +227,7 @@ static int verify_keys(const struct ini_section *s, enum config_notify_type type
         {"password_file", MAIL | HOOK, "mail or webhook"},
         {"ca_file", MAIL | HOOK, "mail or webhook"},
     };
-    for (size_t i = 0; i < sizeof(uses) / sizeof(uses[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(uses); i++)
         if ((uses[i].types & 1 << type) == 0 && ini_value(s, uses[i].key) != NULL)
             return ini_error(s, uses[i].key, e, "only valid with type = %s", uses[i].names);
     return 0;

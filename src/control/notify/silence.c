@@ -9,6 +9,7 @@
 #include "base/duration.h"
 #include "base/hash.h"
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "control/notify/private.h"
 
@@ -52,7 +53,7 @@ static struct silence *add(struct notify *n, const struct notify_silence *silenc
     }
     strcpy(s->service, silence->service);
     if (silence->token != NULL)
-        snprintf(s->token, sizeof(s->token), "%s", silence->token);
+        CSTR_COPY(s->token, silence->token);
     bool is_pattern = strchr(s->service, '*') != NULL;
     list_init(&s->pattern_link);
     if (is_pattern) {
@@ -95,8 +96,8 @@ int silences_init(struct notify *n)
 
 void silences_free(struct notify *n)
 {
-    while (!list_is_empty(&n->silences))
-        drop(n, CONTAINER_OF(n->silences.next, struct silence, link));
+    LIST_WHILE_FIRST (struct silence, first, &n->silences, link)
+        drop(n, first);
     map_fini(&n->silences_by_name);
     fair_fini(&n->silence_shares);
 }
@@ -116,7 +117,7 @@ static int apply(struct notify *n, const struct notify_silence *silence, struct 
             return err_set(e, ERR_LIMIT, "too many alert silences: at most %d", SILENCES_MAX);
         s = add(n, silence);
         if (s == NULL)
-            return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+            return err_set_code(e, ERR_NOMEM);
     }
     s->until_us = silence->until_us;
     strcpy(s->note, silence->note);

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/clock.h"
 #include "base/duration.h"
 #include "base/minmax.h"
@@ -35,7 +36,7 @@ static const struct phrase {
     {ALERT_REMOVED, "removed", "removed", "was removed while unhealthy"},
     {ALERT_RESTORED, "recovered", "server components recovered", "has recovered"},
 };
-#define N_PHRASES (sizeof(phrases) / sizeof(phrases[0]))
+#define N_PHRASES ARRAY_LEN(phrases)
 
 /* ── summary ── */
 
@@ -185,7 +186,7 @@ char *notify_summary(const struct notify_message *m, char out[NOTIFY_SUMMARY_MAX
     if (l.len < NOTIFY_SUMMARY_MAX)
         memcpy(out, l.text, l.len + 1);
     else
-        (void)snprintf(out, NOTIFY_SUMMARY_MAX, "%.*s...", (int)(NOTIFY_SUMMARY_MAX - sizeof("...")), l.text);
+        snprintf(out, NOTIFY_SUMMARY_MAX, "%.*s...", (int)(NOTIFY_SUMMARY_MAX - sizeof("...")), l.text);
     return out;
 }
 

@@ -15,7 +15,7 @@
 
 int decoder_nomem(struct decoder *d)
 {
-    return err_set(d->text.err, ERR_NOMEM, "out of memory");
+    return err_set_code(d->text.err, ERR_NOMEM);
 }
 
 int decoder_copy(struct decoder *d, const char *text, const char **out)

@@ -10,6 +10,7 @@
 #define CONTROL_SERVICEFILE_FIELD_H
 
 #include "base/arena.h"
+#include "base/array.h"
 #include "control/servicefile/json_pos.h"
 
 #define FIELDS_MAX 64 /* maximum rows in one field table */
@@ -65,7 +66,7 @@ struct field_table {
     const struct field *rows;
     size_t n_rows;
 };
-#define FIELD_COUNT(rows) (sizeof(rows) / sizeof((rows)[0]))
+#define FIELD_COUNT(rows) ARRAY_LEN(rows)
 
 /* Compares without regard to case and '_', because Consul's API has ServiceID where its files have service_id. */
 bool field_key_equals(const char *a, const char *b);

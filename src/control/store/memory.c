@@ -32,13 +32,13 @@ static int memory_open(const char *path, void (*wake)(void *), void *wake_arg, s
     (void)path;
     struct memory_store *s = calloc(1, sizeof(*s));
     if (s == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     s->base.vtable = &store_memory;
     s->wake = wake;
     s->wake_arg = wake_arg;
     if (kv_init(&s->kv) != 0) {
         memory_close(&s->base);
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     }
     *out = &s->base;
     return 0;

@@ -39,7 +39,7 @@ void store_collect(const struct store_vtable *vtable, struct store *store, uint6
         .status.registry_id = default_id, .backend = vtable->name, .id = id, .is_durable = vtable->is_durable};
     if (vtable->status != NULL)
         vtable->status(store, &v.status);
-    (void)snprintf(id, sizeof(id), "%016" PRIx64, v.status.registry_id);
+    snprintf(id, sizeof(id), "%016" PRIx64, v.status.registry_id);
     v.error = v.status.error;
     v.is_failing = v.error[0] != '\0';
     v.damage = v.status.damage;

@@ -11,6 +11,7 @@
 #include "base/minmax.h"
 #include "base/size.h"
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "model/spec/spec.h"
 
 #define TOKEN_MIN 8 /* bytes; shorter tokens can be guessed */
@@ -64,7 +65,7 @@ static int parse_error(const struct token_position *p, const char *reason, const
 
 static int nomem(const struct token_position *p)
 {
-    return err_set(p->err, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    return err_set_code(p->err, ERR_NOMEM);
 }
 
 static const char *empty_if_null(const char *text)
@@ -203,7 +204,7 @@ static int parse_rights(const struct token_position *p, struct access_token *t, 
 static struct access_token token_of(const char *name, const char *hash, enum token_source source)
 {
     struct access_token t = {.source = source};
-    snprintf(t.name, sizeof(t.name), "%s", name);
+    CSTR_COPY(t.name, name);
     memcpy(t.hash, hash, strnlen(hash, TOKEN_HASH_LEN));
     return t;
 }

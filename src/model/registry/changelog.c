@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "model/registry/setting/value.h"
@@ -230,7 +231,7 @@ static uint64_t owner_of(const struct change *x, const struct actor *by, const s
 static int copy_strings(struct change *x)
 {
     const char **optional[] = {&x->actor, &x->id, &x->address, &x->check_tags};
-    const size_t n_optional = sizeof(optional) / sizeof(optional[0]);
+    const size_t n_optional = ARRAY_LEN(optional);
     size_t size = strlen(x->service) + 1;
 
     for (size_t i = 0; i < n_optional; i++)

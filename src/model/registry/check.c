@@ -9,6 +9,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/array.h"
 #include "base/minmax.h"
 #include "base/must.h"
 #include "base/text/ascii.h"
@@ -234,7 +235,7 @@ size_t report_command_init(struct report_command *c, const char *service, const 
 const char *failure_kind_name(enum failure_kind kind)
 {
     static const char *const names[] = {"none", "error", "refused", "timeout"};
-    must((size_t)kind < sizeof(names) / sizeof(names[0]));
+    must((size_t)kind < ARRAY_LEN(names));
     return names[kind];
 }
 

@@ -58,12 +58,13 @@ struct check_state {
     bool is_refuted : 1;            /* The latest success was that of a peer, in place of a failure on this node. */
     bool has_succeeded : 1;         /* A probe from this node has succeeded at least once. */
     bool is_assumed : 1;            /* The check began with its `initial=` status, and has had no success since. */
+    unsigned public_len : 10;       /* Of `output`; see struct check_output. */
     uint16_t rise, fall;            /* Current number of consecutive successes and failures. */
     uint64_t since_ms;              /* Time of the last status change, on the lease clock. */
     /* Lease clock time at which a TTL check expires without a report; UINT64_MAX once expired, or for other types. */
     uint64_t expiry_ms;
     uint64_t failing_since_ms; /* If `fall` is not 0, the lease clock time at which the first of those probes began. */
-    struct check_output output;
+    char *output;              /* Owned; see struct check_output. */
 };
 
 struct check_result {

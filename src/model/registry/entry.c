@@ -92,8 +92,7 @@ void service_discard_if_unused(struct registry *r, struct service_entry *s)
         s->account->n_services--;
     map_remove(&r->services, &s->pub.node);
     cursors_step_back(r, &s->link);
-    list_remove(&s->link);
-    list_push(&r->dead_services, &s->link);
+    list_move(&r->dead_services, &s->link);
 }
 
 /* ── entries ── */
@@ -284,8 +283,7 @@ void entry_free(struct entry *e)
 void service_move_to_end(struct registry *r, struct service_entry *s)
 {
     cursors_step_back(r, &s->link);
-    list_remove(&s->link);
-    list_push(&r->order, &s->link);
+    list_move(&r->order, &s->link);
 }
 
 /* Updates the counts of healthy instances after the entry's state or address resolution has changed. `was_served` is
@@ -338,13 +336,11 @@ void entry_set_state(struct registry *r, struct entry *e, enum instance_state st
 
 void registry_free_dead(struct registry *r)
 {
-    while (!list_is_empty(&r->dead_entries)) {
-        struct instance *i = CONTAINER_OF(r->dead_entries.next, struct instance, link);
+    LIST_WHILE_FIRST (struct instance, i, &r->dead_entries, link) {
         list_remove(&i->link);
         entry_free(entry_of(i));
     }
-    while (!list_is_empty(&r->dead_services)) {
-        struct service_entry *s = CONTAINER_OF(r->dead_services.next, struct service_entry, link);
+    LIST_WHILE_FIRST (struct service_entry, s, &r->dead_services, link) {
         list_remove(&s->link);
         service_free(s);
     }

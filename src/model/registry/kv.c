@@ -26,8 +26,8 @@ void kv_remove(struct kv *k, struct kv_entry *v)
 
 void kv_clear(struct kv *k)
 {
-    while (!list_is_empty(&k->values))
-        kv_remove(k, CONTAINER_OF(k->values.next, struct kv_entry, link));
+    LIST_WHILE_FIRST (struct kv_entry, first, &k->values, link)
+        kv_remove(k, first);
 }
 
 void kv_fini(struct kv *k)
@@ -81,13 +81,11 @@ void kv_merge_older(struct kv *k, struct kv *older)
     struct list newer;
     list_init(&newer);
     list_splice(&newer, &k->values);
-    while (!list_is_empty(&older->values)) {
-        struct kv_entry *v = CONTAINER_OF(older->values.next, struct kv_entry, link);
+    LIST_WHILE_FIRST (struct kv_entry, v, &older->values, link)
         if (kv_find(k, v->key) != NULL)
             kv_remove(older, v);
         else
             kv_move(k, older, v);
-    }
     list_splice(&k->values, &newer);
 }
 

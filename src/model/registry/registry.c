@@ -5,6 +5,7 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/minmax.h"
 #include "base/must.h"
 #include "model/registry/cluster/proxy.h"
@@ -30,7 +31,7 @@
 static int init_maps(struct registry *r)
 {
     struct map *const maps[] = {&r->services, &r->instances, &r->ops, &r->sessions, &r->reserved};
-    for (size_t i = 0; i < sizeof(maps) / sizeof(maps[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(maps); i++) {
         int rc = map_init(maps[i]);
         if (rc != 0)
             return rc;
@@ -96,8 +97,7 @@ void registry_free(struct registry *r)
     syncs_free(r);
     settings_free(r);
     free_entries(r);
-    while (!list_is_empty(&r->order)) {
-        struct service_entry *s = CONTAINER_OF(r->order.next, struct service_entry, link);
+    LIST_WHILE_FIRST (struct service_entry, s, &r->order, link) {
         list_remove(&s->link);
         service_free(s);
     }
@@ -206,6 +206,6 @@ const char *change_kind_name(enum change_kind k)
     static const char *const names[] = {"registered", "replaced", "state",     "deregistered",       "expired",
                                         "removed",    "crashed",  "policy",    "protection_started", "protection_ended",
                                         "resolved",   "tags",     "overridden"};
-    must((size_t)k < sizeof(names) / sizeof(names[0]));
+    must((size_t)k < ARRAY_LEN(names));
     return names[k];
 }

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/text/ascii.h"
 #include "base/text/number.h"
 
@@ -274,7 +275,7 @@ bool host_is_loopback(const char *host)
     }
     if (inet_aton(host, &v4) != 0) /* Unlike inet_pton, it accepts forms such as 127.1, as resolvers do. */
         return is_loopback_v4((const uint8_t *)&v4);
-    for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(names); i++)
         if (fnmatch(names[i], host, FNM_CASEFOLD) == 0)
             return true;
     return false;

@@ -8,6 +8,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/array.h"
 #include "base/duration.h"
 #include "base/minmax.h"
 #include "base/must.h"
@@ -44,7 +45,7 @@ static const struct check_type_row {
     [CHECK_TLS] = {"tls", "://", "", PROBED | TCP | TLS},
     [CHECK_UDP] = {"udp", "://", "", PROBED | PAYLOAD},
 };
-#define N_TYPES (sizeof(type_rows) / sizeof(type_rows[0]))
+#define N_TYPES ARRAY_LEN(type_rows)
 
 /* ── option values ── */
 
@@ -169,7 +170,7 @@ static const struct option_row {
     {"tag", 0, VALUE_STRING, "a tag that is valid in a DNS name, such as primary", .is_valid = tag_is_name},
     {"mode", 0, VALUE_WORD, "consul", MEMBER(is_consul), .words = {"consul"}},
 };
-#define N_OPTIONS (sizeof(option_rows) / sizeof(option_rows[0]))
+#define N_OPTIONS ARRAY_LEN(option_rows)
 
 static bool has_traits(enum check_type type, unsigned traits)
 {
@@ -258,7 +259,7 @@ char *check_tag(const struct check_spec *s, char out[CHECK_SPEC_TEXT_MAX])
 /* Sets *out to the position of `text` among the row's words, counted from 1. Returns false if it is none of them. */
 static bool parse_word(const struct option_row *row, const char *text, uint64_t *out)
 {
-    for (size_t i = 0; i < sizeof(row->words) / sizeof(row->words[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(row->words); i++) {
         if (row->words[i] != NULL && strcmp(text, row->words[i]) == 0) {
             *out = i + 1;
             return true;
@@ -391,7 +392,7 @@ static int verify_tag_options(const struct check_spec *s, struct err *e)
 {
     static const char *const health_options[] = {"remove", "initial", "warn", "warn_after"};
     char value[CHECK_SPEC_TEXT_MAX];
-    for (size_t i = 0; i < sizeof(health_options) / sizeof(health_options[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(health_options); i++)
         if (check_option(s, health_options[i], value) > 0)
             return err_set(e, ERR_BADARG,
                            "check: %s cannot be combined with tag, because a check with a tag does not affect health; "
@@ -742,7 +743,7 @@ int check_spec_new(const char *text, struct check_spec **out, struct err *e)
 {
     struct check_spec *spec = malloc(sizeof(*spec) + check_strings_size(text));
     if (spec == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     int rc = check_spec_parse(text, (char *)(spec + 1), spec, e);
     if (rc == 0)
         rc = check_verify_target(spec, true, e);
@@ -763,7 +764,7 @@ const char *check_type_name(enum check_type type)
 const char *check_status_name(enum check_status s)
 {
     static const char *const names[] = {"none", "passing", "warning", "critical"};
-    must((size_t)s < sizeof(names) / sizeof(names[0]));
+    must((size_t)s < ARRAY_LEN(names));
     return names[s];
 }
 

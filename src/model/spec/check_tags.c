@@ -119,7 +119,7 @@ int spec_edit(const struct instance_spec *d, spec_edit_fn *edit, const void *arg
     buf_putc(&attributes, '\0');
     int rc;
     if (attributes.failed)
-        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        rc = err_set_code(e, ERR_NOMEM);
     else
         rc = spec_text_read(&text, (char *)attributes.data, &in, e);
     if (rc == 0) {

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/must.h"
@@ -459,7 +460,7 @@ static int check_limits(const struct spec_input *in, const struct spec_limits *l
                 {"named ports", in->n_ports, l->ports},
                 {"checks", in->n_checks, l->checks},
                 {"regional addresses", in->n_region_addresses, REGION_ADDRESSES_MAX}};
-    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         if (rows[i].n > rows[i].max)
             return err_set(e, ERR_LIMIT, "%zu %s exceed the limit of %u", rows[i].n, rows[i].what, rows[i].max);
     size_t bytes = 0;

@@ -1,6 +1,7 @@
 /* Identifies the server through NSID and class CH names such as version.bind. Other CH queries are refused. */
 #include <string.h>
 
+#include "base/array.h"
 #include "nameserver/answer/response.h"
 #include "dns/wire.h"
 
@@ -18,7 +19,7 @@ static const struct chaos_name {
 
 static const struct chaos_name *chaos_find(const struct parsed_query *q)
 {
-    for (size_t i = 0; i < sizeof(chaos_names) / sizeof(chaos_names[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(chaos_names); i++)
         if (q->name_len == strlen(chaos_names[i].wire) + 1 && memcmp(q->exact, chaos_names[i].wire, q->name_len) == 0)
             return &chaos_names[i];
     return NULL;

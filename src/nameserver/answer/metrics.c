@@ -25,7 +25,7 @@ static void emit_queries(const void *values, struct metric_sink *sink)
             if (n == 0 && type != DNS_A)
                 continue;
             char generic[16];
-            (void)snprintf(generic, sizeof(generic), "TYPE%u", type);
+            snprintf(generic, sizeof(generic), "TYPE%u", type);
             const char *name = names[type];
             if (name == NULL)
                 name = generic;

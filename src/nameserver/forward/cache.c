@@ -385,8 +385,7 @@ size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q,
         entry->is_reused = true;
         c->new_bytes -= size_of(entry);
     }
-    list_remove(&entry->link);
-    list_push(&c->reused, &entry->link);
+    list_move(&c->reused, &entry->link);
     entry->hits++;
     if (!cached->is_stale && entry->hits >= PREFETCH_HITS && is_about_to_expire(entry, now_ms)) {
         cached->needs_prefetch = true;

@@ -244,8 +244,7 @@ static void reply(struct forward *f, struct forward_waiter *w, uint8_t *packet, 
  * is then complete receives it and is released. */
 static void continue_waiters(struct forward *f, struct list *waiters, uint64_t now_ms)
 {
-    while (!list_is_empty(waiters)) {
-        struct forward_waiter *w = CONTAINER_OF(waiters->next, struct forward_waiter, link);
+    LIST_WHILE_FIRST (struct forward_waiter, w, waiters, link) {
         size_t len;
         list_remove(&w->link);
         uint8_t *response = forward_chase_next(f, w, &len, now_ms);
@@ -318,8 +317,7 @@ void forward_complete(struct forward *f, struct forward_inflight *inflight, uint
     struct list unserved;
     list_init(&unserved);
     inflight_end(f, inflight);
-    while (!list_is_empty(&inflight->waiters)) {
-        struct forward_waiter *w = CONTAINER_OF(inflight->waiters.next, struct forward_waiter, link);
+    LIST_WHILE_FIRST (struct forward_waiter, w, &inflight->waiters, link) {
         forward_waiter_leave(f, w, false);
         size_t response_len = len;
         uint8_t *response = pass_result(f, inflight, w, packet, &response_len);
@@ -442,8 +440,7 @@ static void run_chase_timers(struct forward *f, uint64_t now_ms)
 /* Responds to the displaced waiters with SERVFAIL, and releases them. */
 static void fail_displaced(struct forward *f)
 {
-    while (!list_is_empty(&f->displaced)) {
-        struct forward_waiter *w = CONTAINER_OF(f->displaced.next, struct forward_waiter, link);
+    LIST_WHILE_FIRST (struct forward_waiter, w, &f->displaced, link) {
         uint8_t packet[DNS_UDP_MIN];
         reply(f, w, packet, forward_write_error(&w->query, DNS_SERVFAIL, FORWARD_NO_EDE, packet));
     }

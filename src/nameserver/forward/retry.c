@@ -399,8 +399,7 @@ static void handle_spoofing(struct forward *f, uint32_t sock, uint64_t now_ms)
     forward_socket_deactivate(f, sock);
     list_init(&attempts);
     list_splice(&attempts, &socket->attempts);
-    while (!list_is_empty(&attempts)) {
-        struct forward_attempt *attempt = CONTAINER_OF(attempts.next, struct forward_attempt, link);
+    LIST_WHILE_FIRST (struct forward_attempt, attempt, &attempts, link) {
         struct forward_inflight *inflight = attempt->inflight;
         uint8_t server = attempt->server;
         attempt_remove(f, attempt);
@@ -662,8 +661,7 @@ void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
             f->upstreams[socket->server].is_at_fault = true;
         }
     }
-    while (!list_is_empty(&attempts)) {
-        struct forward_attempt *attempt = CONTAINER_OF(attempts.next, struct forward_attempt, link);
+    LIST_WHILE_FIRST (struct forward_attempt, attempt, &attempts, link) {
         counter_add(&f->counters.unreachable, 1);
         attempt_remove(f, attempt);
         if (socket->is_tcp) /* If TCP was forced, return to UDP, on a port that the attacker has not found. */

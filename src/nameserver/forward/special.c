@@ -1,5 +1,7 @@
 #include "nameserver/forward/special.h"
 
+#include "base/array.h"
+
 #define LOOPBACK_TTL_S 10800 /* This TTL and the SOA timers are from RFC 6303 section 3. */
 #define EMPTY_TTL_S    5     /* Short, because an instance or an upstream that has the name may appear at any time. */
 
@@ -59,7 +61,7 @@ static const struct forward_special_zone table[] = {
 static bool has_special_tld(const uint8_t *exact, size_t len)
 {
     static const char *const tlds[] = {"\11localhost", "\7invalid", "\5local", "\5onion", "\4arpa"};
-    for (size_t i = 0; i < sizeof(tlds) / sizeof(tlds[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(tlds); i++) {
         size_t tld_len = strlen(tlds[i]) + 1;
         if (len >= tld_len && memcmp(exact + len - tld_len, tlds[i], tld_len) == 0)
             return true;
@@ -75,7 +77,7 @@ const struct forward_special_zone *forward_special_find(const struct forward_que
         return NULL;
     for (size_t at = 0; name[at] != 0; at += (size_t)name[at] + 1) {
         size_t suffix_len = len - at;
-        for (size_t i = 0; i < sizeof(table) / sizeof(table[0]); i++) {
+        for (size_t i = 0; i < ARRAY_LEN(table); i++) {
             if (strlen(table[i].domain) + 1 == suffix_len && memcmp(name + at, table[i].domain, suffix_len) == 0) {
                 *apex_at = at;
                 return &table[i];
@@ -110,7 +112,7 @@ static void write_soa(struct wire_writer *w, size_t apex, uint32_t ttl_s)
     forward_write_record_head(w, apex, DNS_SOA, ttl_s, sizeof(primary) + sizeof(mailbox) + sizeof(numbers));
     wire_write_u16(w, primary);
     wire_write(w, mailbox, sizeof(mailbox));
-    for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
         wire_write_u32(w, numbers[i]);
 }
 

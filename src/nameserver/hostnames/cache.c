@@ -8,7 +8,6 @@
  * unsubscribe or resubscribe from its callback, so a host is never freed until all callbacks have returned. */
 #include "nameserver/hostnames/cache.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -18,6 +17,7 @@
 #include "base/map.h"
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/text/cstr.h"
 #include "base/wheel.h"
 
 #define SEVERAL_TOKENS "several tokens" /* No token has a space in its name. */
@@ -322,11 +322,9 @@ static void notify_subscribers(struct host *host, bool is_changed)
     host->is_notifying = true;
     list_init(&all);
     list_splice(&all, &host->subscribers);
-    while (!list_is_empty(&all)) {
-        struct host_subscriber *sub = CONTAINER_OF(all.next, struct host_subscriber, link);
+    LIST_WHILE_FIRST (struct host_subscriber, sub, &all, link) {
         bool should_notify = is_changed || sub->is_waiting;
-        list_remove(&sub->link);
-        list_push(&host->subscribers, &sub->link);
+        list_move(&host->subscribers, &sub->link);
         sub->is_waiting = false;
         if (should_notify)
             sub->on_update(sub);
@@ -387,7 +385,7 @@ static bool store_result(struct host *host, const struct host_answer *a, uint64_
     } else {
         host->backoff_ms = backoff_double(host->backoff_ms, HOST_CACHE_TTL_MIN_MS, HOST_CACHE_BACKOFF_MAX_MS);
         host->timer.deadline_ms = now_ms + host->backoff_ms;
-        snprintf(host->reason, sizeof(host->reason), "%s", a->reason);
+        CSTR_COPY(host->reason, a->reason);
     }
     if (a->is_from_cluster)
         host->timer.deadline_ms = now_ms + HOST_CACHE_CLUSTER_MS;

@@ -407,8 +407,7 @@ void host_instances_pop(struct host_instances *r)
 {
     struct target *target = CONTAINER_OF(r->pending.next, struct target, pending);
     struct list *entry = target->outdated.next;
-    list_remove(entry);
-    list_push(&target->current, entry);
+    list_move(&target->current, entry);
     requeue(target); /* Targets take turns, so that one with many instances does not delay the others. */
 }
 

@@ -7,7 +7,6 @@
  * A new snapshot is complete before it is swapped in, and is discarded if memory runs out. */
 #include "nameserver/publish/private.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "dns/reverse.h"

@@ -13,10 +13,8 @@
 
 void pub_name_mark_dirty(struct publisher *p, struct pub_name *n)
 {
-    if (!n->is_urgent) {
-        list_remove(&n->dirty);
-        list_push(&p->dirty, &n->dirty);
-    }
+    if (!n->is_urgent)
+        list_move(&p->dirty, &n->dirty);
     n->is_urgent = true;
 }
 

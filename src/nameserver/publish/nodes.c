@@ -6,8 +6,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "dns/wire.h"
-
 /* Builds NAME.node.DOMAIN, or NAME.DOMAIN in a domain such as node.consul. Returns false if the name is invalid. */
 static bool name_of(const struct owner *node, const struct dns_name *apex, struct dns_name *out)
 {

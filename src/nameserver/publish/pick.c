@@ -224,7 +224,7 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
     if (s == NULL)
         return err_set(e, ERR_NOTFOUND, "unknown service \"%s\"", rq->service);
     if (pub_sync(p) != 0)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     struct candidates c = {.service = s};
     if (!set_filters(p, rq, &c))
         return no_candidates(&c, rq, e);

@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "dns/wire.h"
 
 #define SOA_REFRESH_S 3600
@@ -111,7 +112,7 @@ static const struct zone_rrset *find_at_apex(const struct builder *b, uint16_t t
 static void write_soa_numbers(struct wire_writer *w, const struct publish_options *o)
 {
     const uint32_t numbers[] = {0, SOA_REFRESH_S, SOA_RETRY_S, SOA_EXPIRE_S, o->negative_ttl_s};
-    for (size_t i = 0; i < sizeof(numbers) / sizeof(numbers[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(numbers); i++)
         wire_write_u32(w, numbers[i]);
 }
 

@@ -368,14 +368,13 @@ int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct 
             evict_reader(q);
         r = reader_new(q, rq, owner_of(q, rq->client, &filter));
         if (r == NULL)
-            return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+            return err_set_code(e, ERR_NOMEM);
         r->filter = filter;
     }
     r->polled_ms = rq->now_ms;
-    list_remove(&r->link);
-    list_push(&q->readers, &r->link);
+    list_move(&q->readers, &r->link);
     write_reply(q, r, w);
     if (w->out->failed)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     return 0;
 }

@@ -176,7 +176,7 @@ static int load(struct config *c, void **files, struct err *e)
         return rc;
     *files = calloc(1, sizeof(struct cookie_secrets));
     if (*files == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     return load_cookie_secrets(c->dns.cookie_secret_file, *files, e);
 }
 

@@ -19,6 +19,7 @@
 
 #include "base/hash.h"
 #include "base/io/clock.h"
+#include "base/io/timer.h"
 #include "base/minmax.h"
 #include "base/must.h"
 #include "nameserver/workers/tcp_private.h"
@@ -83,9 +84,7 @@ static void arm_idle_timer(struct tcp *t)
     const struct tcp_conn *oldest = CONTAINER_OF(t->conns.next, struct tcp_conn, link);
     uint64_t now_ms = clock_mono_ms();
     uint64_t timeout_ms = MAX(oldest->active_ms + t->idle_ms, now_ms);
-    ev_timer_stop(t->deps.loop, &t->idle_timer);
-    ev_timer_set(&t->idle_timer, (double)(timeout_ms - now_ms) / 1e3, 0);
-    ev_timer_start(t->deps.loop, &t->idle_timer);
+    timer_restart(t->deps.loop, &t->idle_timer, (double)(timeout_ms - now_ms) / 1e3);
 }
 
 /* Closes the connections whose idle timeout has passed, except those that await a forwarded response, whose timeout
@@ -94,8 +93,7 @@ static void on_idle(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     struct tcp *t = CONTAINER_OF(timer, struct tcp, idle_timer);
     uint64_t now = clock_mono_ms();
-    while (!list_is_empty(&t->conns)) {
-        struct tcp_conn *oldest = CONTAINER_OF(t->conns.next, struct tcp_conn, link);
+    LIST_WHILE_FIRST (struct tcp_conn, oldest, &t->conns, link) {
         if (oldest->active_ms + t->idle_ms > now)
             break;
         if (tcp_conn_has_pending(oldest)) {
@@ -111,10 +109,8 @@ static void on_idle(struct ev_loop *loop, struct ev_timer *timer, int events)
 void tcp_conn_touch(struct tcp_conn *c)
 {
     c->active_ms = clock_mono_ms();
-    list_remove(&c->link);
-    list_push(&c->tcp->conns, &c->link);
-    list_remove(&c->client_link);
-    list_push(&c->client->conns, &c->client_link);
+    list_move(&c->tcp->conns, &c->link);
+    list_move(&c->client->conns, &c->client_link);
 }
 
 /* Closes the longest idle connection. Returns false if there is none. */
@@ -208,7 +204,7 @@ static void stop_accepting(struct tcp *t)
 static void pause_accepting(struct tcp *t)
 {
     stop_accepting(t);
-    ev_timer_set(&t->pause_timer, PAUSE_S, 0);
+    ev_timer_set(&t->pause_timer, PAUSE_S, 0.);
     ev_timer_start(t->deps.loop, &t->pause_timer);
 }
 
@@ -320,10 +316,9 @@ void tcp_free(struct tcp *t)
 {
     if (t == NULL)
         return;
-    while (!list_is_empty(&t->conns))
-        tcp_conn_close(CONTAINER_OF(t->conns.next, struct tcp_conn, link));
-    while (!list_is_empty(&t->listeners)) {
-        struct tcp_listener *l = CONTAINER_OF(t->listeners.next, struct tcp_listener, link);
+    LIST_WHILE_FIRST (struct tcp_conn, first, &t->conns, link)
+        tcp_conn_close(first);
+    LIST_WHILE_FIRST (struct tcp_listener, l, &t->listeners, link) {
         list_remove(&l->link);
         ev_io_stop(t->deps.loop, &l->io);
         free(l);

@@ -19,6 +19,7 @@
 #include <time.h>
 
 #include "base/io/clock.h"
+#include "base/io/timer.h"
 #include "nameserver/workers/udp.h"
 #include "platform/sys/thread.h"
 
@@ -106,8 +107,7 @@ static void on_flush_step(struct ev_loop *loop, struct ev_timer *timer, int even
     struct worker *w = CONTAINER_OF(timer, struct worker, flush_step);
     bool is_complete = forwarder_flush_step(w->forwarder, &w->n_flushed);
     if (!is_complete) {
-        ev_timer_set(timer, 0, 0);
-        ev_timer_start(loop, timer);
+        timer_restart(loop, timer, 0);
         return;
     }
     atomic_store(&w->is_flushing, false);

@@ -105,7 +105,7 @@ static void add_entry(struct digest_entries *all, const char *name, uint64_t has
     if (all->n == ENTRIES_MAX)
         return;
     struct digest_entry *entry = &all->items[all->n++];
-    (void)snprintf(entry->name, sizeof(entry->name), "%.95s", name);
+    snprintf(entry->name, sizeof(entry->name), "%.95s", name);
     entry->hash = hash;
 }
 
@@ -115,7 +115,7 @@ static void add_options(struct digest_entries *all, const struct ini_section *in
     for (const struct option *row = s->section->rows; row < s->section->rows + s->section->n_rows; row++) {
         if (row->sharing == OPTION_LOCAL)
             continue;
-        (void)snprintf(name, sizeof(name), "[%s] %s", row->section, row->key);
+        snprintf(name, sizeof(name), "[%s] %s", row->section, row->key);
         add_entry(all, name, hash_option(row->is_fixed ? initial : s, row));
     }
 }
@@ -144,13 +144,13 @@ static void add_named_sections(struct digest_entries *all, const struct config *
         if (s->section != section || s->name == NULL || !hash_section(s, &hash))
             continue;
         const char *own_name = section->folds_name ? label_fold(s->name, folded) : s->name;
-        (void)snprintf(name, sizeof(name), "[%.16s %.64s]", section->name, own_name);
+        snprintf(name, sizeof(name), "[%.16s %.64s]", section->name, own_name);
         if (shares_line)
             sum += hash_bytes(name, strlen(name), hash);
         else
             add_entry(all, name, hash);
     }
-    (void)snprintf(name, sizeof(name), "[%s *]", section->name);
+    snprintf(name, sizeof(name), "[%s *]", section->name);
     if (sum != 0)
         add_entry(all, name, sum);
 }
@@ -191,7 +191,7 @@ bool digest_is_section(const char *name)
 
 static void copy_name(const char *line, char out[DIGEST_NAME_MAX])
 {
-    (void)snprintf(out, DIGEST_NAME_MAX, "%.*s", (int)strcspn(line, "\t\n"), line);
+    snprintf(out, DIGEST_NAME_MAX, "%.*s", (int)strcspn(line, "\t\n"), line);
 }
 
 /* Advances *at past its line, and returns the length of that line. */

@@ -2,7 +2,6 @@
  *
  * Both outputs are committed to the repository. Tests check that they are up to date, and `make documents` regenerates
  * them. */
-#include <stdio.h>
 #include <string.h>
 
 #include "platform/config/option.h"

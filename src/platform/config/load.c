@@ -173,7 +173,7 @@ int config_parse_layers(const struct config_layer *layers, size_t n_layers, cons
 {
     struct config *c = calloc(1, sizeof(*c) + src->schema->n_sections * sizeof(c->values[0]));
     if (c == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     c->schema = src->schema;
     c->is_dev = src->is_dev;
     c->may_lack_regions = src->may_lack_regions;

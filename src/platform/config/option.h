@@ -3,6 +3,7 @@
 #define PLATFORM_CONFIG_OPTION_H
 
 #include "platform/config/config.h"
+#include "base/array.h"
 #include "platform/config/ini.h"
 
 /* Units for the minimum and maximum of an option. */
@@ -16,7 +17,7 @@
 #define PATH_BYTES 1023
 
 #define NAME_CHARS    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_."
-#define OPTIONS(rows) rows, sizeof(rows) / sizeof((rows)[0])
+#define OPTIONS(rows) rows, ARRAY_LEN(rows)
 
 #define OPTION_REDACTED_MAX CHECK_SPEC_TEXT_MAX
 

@@ -1,11 +1,11 @@
 /* Checks, merges, compares and prints shared settings. They stay text throughout, so nothing here knows an option. */
 #include "platform/config/shared.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "platform/config/option.h"
 
 #define PREFIX_LEN (sizeof(SHARED_CONTENT_PREFIX) - 1)
@@ -98,7 +98,7 @@ int shared_read(const struct config_schema *schema, const struct config_layer *l
 {
     struct ini_file *shared = malloc(sizeof(*shared));
     if (shared == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     int rc = ini_read(shared, layer, 1, &(struct config_source){.schema = schema}, e);
     for (const struct ini_section *s = shared->first; rc == 0 && s != NULL; s = s->next)
         rc = section_check(s, e);
@@ -166,7 +166,7 @@ static int section_keep_secrets(struct ini_section *s, const struct ini_section 
         if (secret != NULL && strcmp(*value, redact(row, secret, scratch)) == 0) {
             char *copy = strdup(secret);
             if (copy == NULL)
-                return err_set(e, ERR_NOMEM, "out of memory");
+                return err_set_code(e, ERR_NOMEM);
             free(*value);
             *value = copy;
         } else if (strcmp(*value, SHARED_REDACTED) == 0) {
@@ -318,13 +318,6 @@ static void write_change(struct writer *w, const char *heading, const char *key,
     writer_close_map(w);
 }
 
-static bool is_same_value(const char *a, const char *b)
-{
-    if (a == NULL || b == NULL)
-        return a == b;
-    return strcmp(a, b) == 0;
-}
-
 /* Writes the changes between two states of a section, of which one may be NULL. */
 static void write_section_changes(struct writer *w, const struct ini_section *old, const struct ini_section *next)
 {
@@ -337,7 +330,7 @@ static void write_section_changes(struct writer *w, const struct ini_section *ol
         write_change(w, heading, NULL, "", NULL);
     for (size_t i = 0; i < s->section->n_rows; i++) {
         const struct option *row = &s->section->rows[i];
-        if (!is_same_value(value_at(old, i), value_at(next, i)))
+        if (!cstr_equal(value_at(old, i), value_at(next, i)))
             write_change(w, heading, row->key, redact(row, value_at(old, i), old_scratch),
                          redact(row, value_at(next, i), new_scratch));
     }

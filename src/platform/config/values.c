@@ -2,7 +2,6 @@
  *
  * Each type parses a string into its field and checks the option's bounds. Every error message describes a valid
  * value. */
-#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

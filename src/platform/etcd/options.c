@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/duration.h"
 #include "platform/config/option.h"
 
@@ -18,7 +19,7 @@ static const char *const forms[] = {
 /* Finds the form whose name is the first `len` bytes of `text`. Returns false if there is none. */
 static bool find_form(const char *text, size_t len, enum config_import_form *out)
 {
-    for (size_t i = 0; i < sizeof(forms) / sizeof(forms[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(forms); i++) {
         if (strlen(forms[i]) == len && strncmp(forms[i], text, len) == 0) {
             *out = (enum config_import_form)i;
             return true;

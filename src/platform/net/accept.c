@@ -109,8 +109,7 @@ void listeners_init(struct listeners *l, struct ev_loop *loop, const struct list
 
 void listeners_fini(struct listeners *l)
 {
-    while (!list_is_empty(&l->all)) {
-        struct listener *listener = CONTAINER_OF(l->all.next, struct listener, link);
+    LIST_WHILE_FIRST (struct listener, listener, &l->all, link) {
         ev_io_stop(l->loop, &listener->io);
         list_remove(&listener->link);
         free(listener);

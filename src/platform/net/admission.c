@@ -170,8 +170,7 @@ void admission_use(struct admission *a, struct admission_entry *entry, enum admi
 {
     if (entry->owner == NULL)
         return;
-    list_remove(&entry->link);
-    list_push(&entry->owner->entries, &entry->link);
+    list_move(&entry->owner->entries, &entry->link);
     if (rank <= entry->owner->rank)
         return;
     uint64_t id = entry->source;

@@ -9,6 +9,7 @@
 #include <stdbool.h>
 #include <stdlib.h>
 
+#include "base/io/timer.h"
 #include "base/must.h"
 
 struct curl_loop {
@@ -76,8 +77,7 @@ static int set_timer(CURLM *multi, long timeout_ms, void *arg)
     if (timeout_ms < 0)
         return 0;
     ev_now_update(c->loop); /* libev's cached time may be stale after a long iteration */
-    ev_timer_set(&c->timer, (double)timeout_ms / 1000.0, 0.0);
-    ev_timer_start(c->loop, &c->timer);
+    timer_restart(c->loop, &c->timer, (double)timeout_ms / 1000.0);
     return 0;
 }
 

@@ -21,7 +21,9 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/io/timer.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "platform/sys/thread.h"
 
 struct dial_lookup {         /* shared by the event loop and the lookup thread */
@@ -109,7 +111,7 @@ static void stop(struct dial *d)
 static void set_error(struct dial *d, int os_errno, const char *reason)
 {
     d->os_errno = os_errno;
-    snprintf(d->reason, sizeof(d->reason), "%s", reason);
+    CSTR_COPY(d->reason, reason);
 }
 
 /* Frees the dial, and then calls its callback with the connected socket, or with the last failure if `fd` is -1. */
@@ -130,8 +132,7 @@ static void start_watching(struct dial *d, int events, double s)
 {
     ev_io_set(&d->io, d->io.fd, events);
     ev_io_start(d->loop, &d->io);
-    ev_timer_set(&d->timer, MAX(s, 0.), 0.);
-    ev_timer_start(d->loop, &d->timer);
+    timer_restart(d->loop, &d->timer, MAX(s, 0.));
 }
 
 /* Returns a socket that is connecting to the address, or -1 after recording the reason. */

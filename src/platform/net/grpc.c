@@ -18,9 +18,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/minmax.h"
 #include "base/must.h"
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 
 #define PREFIX         5          /* message prefix: compression flag and 32-bit length */
@@ -61,8 +63,7 @@ static void call_free(struct grpc_call *c)
 /* Moves the call to the end of the list of calls whose handlers grpc_dispatch runs. */
 static void call_mark_ready(struct grpc_call *c)
 {
-    list_remove(&c->ready_link);
-    list_push(&c->grpc->ready, &c->ready_link);
+    list_move(&c->grpc->ready, &c->ready_link);
 }
 
 /* Sends RST_STREAM and detaches the call from its stream, so that further frames from the server are ignored. */
@@ -82,7 +83,7 @@ static void call_finish(struct grpc_call *c, int status, const char *reason)
     c->is_finished = true;
     c->status = status;
     if (reason != NULL)
-        snprintf(c->reason, sizeof(c->reason), "%s", reason);
+        CSTR_COPY(c->reason, reason);
     ev_timer_stop(c->grpc->loop, &c->deadline);
     list_remove(&c->link);
     call_mark_ready(c);
@@ -110,8 +111,7 @@ void grpc_cancel(struct grpc_call *c)
 
 void grpc_end_all(struct grpc *g)
 {
-    while (!list_is_empty(&g->calls)) {
-        struct grpc_call *c = CONTAINER_OF(g->calls.next, struct grpc_call, link);
+    LIST_WHILE_FIRST (struct grpc_call, c, &g->calls, link) {
         c->stream = 0;
         c->is_unprocessed = !c->is_sent;
         call_finish(c, GRPC_UNAVAILABLE, g->reason);
@@ -204,10 +204,10 @@ static void call_dispatch(struct grpc_call *c)
 /* Closes the connection, and frees it with all its calls. Runs no handler or callback. */
 static void destroy(struct grpc *g)
 {
-    while (!list_is_empty(&g->calls))
-        call_free(CONTAINER_OF(g->calls.next, struct grpc_call, link));
-    while (!list_is_empty(&g->ready))
-        call_free(CONTAINER_OF(g->ready.next, struct grpc_call, ready_link));
+    LIST_WHILE_FIRST (struct grpc_call, first, &g->calls, link)
+        call_free(first);
+    LIST_WHILE_FIRST (struct grpc_call, first, &g->ready, ready_link)
+        call_free(first);
     grpc_wire_stop(g);
     nghttp2_session_del(g->h2);
     free(g);
@@ -489,7 +489,7 @@ static int session_new(struct grpc *g)
     int rc = nghttp2_session_client_new(&g->h2, callbacks, g);
     nghttp2_session_callbacks_del(callbacks);
     if (rc == 0)
-        rc = nghttp2_submit_settings(g->h2, NGHTTP2_FLAG_NONE, settings, sizeof(settings) / sizeof(settings[0]));
+        rc = nghttp2_submit_settings(g->h2, NGHTTP2_FLAG_NONE, settings, ARRAY_LEN(settings));
     if (rc == 0)
         rc = nghttp2_session_set_local_window_size(g->h2, NGHTTP2_FLAG_NONE, 0, WINDOW_BYTES);
     if (rc != 0)

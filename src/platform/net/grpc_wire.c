@@ -14,12 +14,13 @@
 #include "platform/net/grpc_private.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/io/clock.h"
+#include "base/io/timer.h"
+#include "base/text/cstr.h"
 
 #define READ_BYTES        65536     /* larger than a TLS record */
 #define READS             4         /* maximum reads per event loop iteration */
@@ -55,11 +56,10 @@ static void fail(struct grpc *g, int code, const char *reason)
         return;
     g->state = GRPC_CLOSED;
     g->code = code;
-    snprintf(g->reason, sizeof(g->reason), "%s", reason);
+    CSTR_COPY(g->reason, reason);
     disconnect(g);
     grpc_end_all(g);
-    ev_timer_set(&g->timer, 0., 0.);
-    ev_timer_start(g->loop, &g->timer);
+    timer_restart(g->loop, &g->timer, 0.);
 }
 
 /* ── socket I/O ── */

@@ -24,6 +24,8 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/text/cstr.h"
+
 #define BACKLOG       1024
 #define UDP_BUFFER    (1024 * 1024) /* requested buffer size; the kernel caps it at net.core.rmem_max */
 #define PORT_ATTEMPTS 32            /* attempts to get an ephemeral port that is free for UDP and TCP */
@@ -36,7 +38,7 @@ void listen_address(const struct config_listen *at, struct listen_address *out)
     if (at->is_unix) {
         struct sockaddr_un *un = (struct sockaddr_un *)&out->addr;
         un->sun_family = AF_UNIX;
-        snprintf(un->sun_path, sizeof(un->sun_path), "%s", at->path);
+        CSTR_COPY(un->sun_path, at->path);
         out->len = sizeof(*un);
     } else if (at->is_v6) {
         struct sockaddr_in6 *v6 = (struct sockaddr_in6 *)&out->addr;

@@ -12,6 +12,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "dns/resolv_conf.h"
 
@@ -187,14 +189,14 @@ static const struct record_source {
     {"/var/lib/dhcp/dhclient*.leases", FORMAT_DHCLIENT},
     {"/var/lib/dhclient/dhclient*.lease*", FORMAT_DHCLIENT},
 };
-#define RECORD_SOURCES (sizeof(record_sources) / sizeof(record_sources[0]))
+#define RECORD_SOURCES ARRAY_LEN(record_sources)
 
 /* Returns true if the file is named after an interface that resolvconf ranks above the uplinks (interface-order(5)). */
 static bool is_vpn_record(const char *path)
 {
     static const char *const patterns[] = {"lo", "lo.*", "tun*", "tap*", "vpn*", "wg*", "tailscale*"};
     const char *name = strrchr(path, '/') + 1;
-    for (size_t i = 0; i < sizeof(patterns) / sizeof(patterns[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(patterns); i++)
         if (fnmatch(patterns[i], name, 0) == 0)
             return true;
     return false;
@@ -218,7 +220,7 @@ static void read_record(const struct name_servers_host *host, const char *path, 
         if (host->is_this_server(host->arg, &list.servers[i]))
             continue;
         if (out->list.n == 0)
-            snprintf(out->path, sizeof(out->path), "%s", path);
+            CSTR_COPY(out->path, path);
         server_list_add(&out->list, &list.servers[i]);
     }
 }

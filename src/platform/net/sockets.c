@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "platform/sys/mkdir.h"
 
 /* Appends a socket pair for DNS address `i`, with both descriptors set to -1. */
@@ -45,7 +46,7 @@ static int open_dns(const struct config *c, unsigned n_workers, struct inherited
         s->n_dns++;
         int rc = make_pairs(s, i, n_workers, inherited);
         if (rc != 0)
-            return err_set(e, rc, "%s", err_string(rc));
+            return err_set_code(e, rc);
         rc = listen_open_pairs(&s->dns[i], s->pairs[i], s->n_pairs[i], e);
         if (rc != 0)
             return rc;
@@ -117,7 +118,7 @@ int sockets_open(const struct config *c, unsigned n_workers, struct inherited *i
 static void change_owner(struct sockets *s, enum socket_owner from, enum socket_owner to)
 {
     struct socket_list *const lists[] = {&s->registry, &s->http, &s->http_tls};
-    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
         for (size_t k = 0; k < lists[i]->n; k++) {
             if (lists[i]->owner[k] == from)
                 lists[i]->owner[k] = to;
@@ -148,7 +149,7 @@ int sockets_each(const struct sockets *s, int (*each)(void *arg, int fd, enum so
                 rc = each(arg, s->pairs[i][k].tcp, SOCKET_IS_OURS);
         }
     }
-    for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(lists); i++)
         for (size_t k = 0; rc == 0 && k < lists[i]->n; k++)
             rc = each(arg, lists[i]->fds[k], lists[i]->owner[k]);
     return rc;

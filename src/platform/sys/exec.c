@@ -25,6 +25,7 @@
 #include <unistd.h>
 
 #include "base/duration.h"
+#include "base/io/timer.h"
 #include "base/list.h"
 #include "base/minmax.h"
 #include "platform/sys/exec_child.h"
@@ -130,9 +131,7 @@ static void kill_and_report(struct child_process *j, int status, const char *sum
 {
     kill_group(j);
     close_pipe(j);
-    ev_timer_stop(j->runner->loop, &j->on_timeout);
-    ev_timer_set(&j->on_timeout, STUCK_S, 0.);
-    ev_timer_start(j->runner->loop, &j->on_timeout);
+    timer_restart(j->runner->loop, &j->on_timeout, STUCK_S);
     list_remove(&j->link);
     j->is_dying = true;
     report_result(j, status, summary);
@@ -297,7 +296,7 @@ int program_start(struct program_runner *r, const struct program_job *job, struc
         return err_set(e, ERR_IO, "%u killed child processes have not exited yet", r->n_stuck);
     struct child_process *j = malloc(sizeof(*j));
     if (j == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     *j = (struct child_process){
         .runner = r,
         .arg = job->arg,
@@ -336,8 +335,7 @@ static void kill_all(struct list *jobs)
 {
     for (struct list *at = jobs->next; at != jobs; at = at->next)
         kill_group(CONTAINER_OF(at, struct child_process, link));
-    while (!list_is_empty(jobs)) {
-        struct child_process *j = CONTAINER_OF(jobs->next, struct child_process, link);
+    LIST_WHILE_FIRST (struct child_process, j, jobs, link) {
         siginfo_t end;
         struct pollfd fd = {.fd = j->pidfd, .events = POLLIN};
         if (poll(&fd, 1, REAP_MS) == 1)

@@ -83,7 +83,7 @@ static int set_user(struct program *p, const char *user, const struct passwd *pw
     p->gid = pw->pw_gid;
     int rc = lookup_groups(p, pw);
     if (rc != 0)
-        return err_set(e, rc, "%s", err_string(rc));
+        return err_set_code(e, rc);
     return 0;
 }
 
@@ -95,11 +95,11 @@ static int lookup_user(struct program *p, const char *user, struct err *e)
     struct passwd *found = NULL;
     char *text = malloc(PASSWD_MAX);
     if (text == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     int error = getpwnam_r(user, &pw, text, PASSWD_MAX, &found);
     int rc;
     if (error == ENOMEM)
-        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        rc = err_set_code(e, ERR_NOMEM);
     else if (found == NULL)
         rc = err_set(e, ERR_BADARG, "[script %s] user: unknown user \"%s\"", p->name, user);
     else
@@ -113,7 +113,7 @@ int program_init(struct program *p, const struct config_script *from, struct err
     *p = (struct program){.timeout_ms = from->timeout_ms, .argv = split(from->command)};
     memcpy(p->name, from->name, sizeof(p->name));
     if (p->argv == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     if (from->user == NULL)
         return 0;
     return lookup_user(p, from->user, e);
@@ -129,7 +129,7 @@ int program_table_new(const struct config_script *scripts, size_t n, struct prog
 {
     struct program_table *t = calloc(1, sizeof(*t) + n * sizeof(t->items[0]));
     if (t == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     int rc = 0;
     while (rc == 0 && t->n < n) {
         rc = program_init(&t->items[t->n], &scripts[t->n], e);

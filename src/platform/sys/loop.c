@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/io/clock.h"
+#include "base/io/timer.h"
 #include "base/list.h"
 #include "base/log.h"
 #include "base/minmax.h"
@@ -143,10 +144,8 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
     uint64_t sleep_ms = time_to_sleep_ms(t, next_ms, spent_ms);
     if (!log_flush())
         sleep_ms = MIN(sleep_ms, LOG_RETRY_MS);
-    ev_timer_stop(loop, &t->timer);
     ev_now_update(loop);
-    ev_timer_set(&t->timer, (double)sleep_ms / 1e3, 0);
-    ev_timer_start(loop, &t->timer);
+    timer_restart(loop, &t->timer, (double)sleep_ms / 1e3);
 }
 
 static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)

@@ -22,6 +22,7 @@
 #include <signal.h>
 #include <sys/socket.h>
 
+#include "base/array.h"
 #include "base/log.h"
 
 #define CALLS_MAX 1024 /* size of the table that maps system call numbers to names */
@@ -151,7 +152,7 @@ static int add_allowlist(scmp_filter_ctx filter)
         rc = seccomp_rule_add(filter, SCMP_ACT_ALLOW, SCMP_SYS(clone), 1,
                               SCMP_CMP(CLONE_FLAGS, SCMP_CMP_MASKED_EQ, NAMESPACES, 0));
     }
-    for (size_t i = 0; rc == 0 && i < sizeof(allowed_families) / sizeof(allowed_families[0]); i++) {
+    for (size_t i = 0; rc == 0 && i < ARRAY_LEN(allowed_families); i++) {
         rc = seccomp_rule_add(filter, SCMP_ACT_ALLOW, SCMP_SYS(socket), 1,
                               SCMP_CMP(0, SCMP_CMP_EQ, (scmp_datum_t)allowed_families[i], 0));
     }

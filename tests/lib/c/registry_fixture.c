@@ -701,8 +701,8 @@ static void dump_instance(const struct instance *i, const char *file, struct buf
     for (size_t c = 0; c < instance_n_checks(i); c++)
         buf_printf(out, "; %s: %s since %" PRIu64 ".%03" PRIu64 "%s%s", i->checks->specs[c].text,
                    check_status_name(i->checks->states[c].status), i->checks->states[c].since_ms / 1000,
-                   i->checks->states[c].since_ms % 1000, i->checks->states[c].output.text != NULL ? ", " : "",
-                   i->checks->states[c].output.text != NULL ? i->checks->states[c].output.text : "");
+                   i->checks->states[c].since_ms % 1000, i->checks->states[c].output != NULL ? ", " : "",
+                   i->checks->states[c].output != NULL ? i->checks->states[c].output : "");
     buf_printf(out, "%s%s; revision %" PRIu64 "\n", file != NULL ? "; file " : "", file != NULL ? file : "",
                i->revision);
 }

@@ -107,7 +107,7 @@ static void check_output_is_stored_as_reason(void **state)
     struct buf value;
     (void)state;
     *checks = (struct instance_checks){.n = 1, .specs = d->more->checks};
-    checks->states[0] = (struct check_state){.status = CHECK_CRITICAL, .output.text = check_output};
+    checks->states[0] = (struct check_state){.status = CHECK_CRITICAL, .output = check_output};
     encode(&(struct store_op){.kind = STORE_STATE,
                               .service = "User_Service",
                               .id = "Api-1",

@@ -11,7 +11,9 @@
 #include "base/backoff.h"
 #include "base/hash.h"
 #include "base/io/clock.h"
+#include "base/io/timer.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 
 #define INSPECTIONS_MAX       8 /* at a time, so that a few locked containers do not delay the others */
@@ -25,7 +27,7 @@ void container_table_wake(struct container_table *t)
 {
     if (ev_is_active(t->wakeup))
         return;
-    ev_timer_set(t->wakeup, 0, 0);
+    ev_timer_set(t->wakeup, 0, 0.);
     ev_timer_start(t->loop, t->wakeup);
 }
 
@@ -196,8 +198,7 @@ static void arm_timer(struct container *c)
     if (at_ms == LIFECYCLE_NEVER)
         return;
     uint64_t now_ms = clock_mono_ms();
-    ev_timer_set(&c->timer, at_ms > now_ms ? (double)(at_ms - now_ms) / 1000 : 0, 0);
-    ev_timer_start(c->table->loop, &c->timer);
+    timer_restart(c->table->loop, &c->timer, at_ms > now_ms ? (double)(at_ms - now_ms) / 1000 : 0);
 }
 
 /* Call after any change of the lifecycle. */
@@ -252,7 +253,7 @@ static void apply_running(struct container *c, const struct inspection *i)
 {
     const char *owner_id = api_network_owner(i->container);
     if (owner_id != NULL && c->owner_id[0] == '\0') {
-        snprintf(c->owner_id, sizeof(c->owner_id), "%s", owner_id);
+        CSTR_COPY(c->owner_id, owner_id);
         list_push(&c->table->guests, &c->guest_link);
     }
     translate(c, i);
@@ -437,7 +438,7 @@ struct container *container_add(struct container_table *t, struct engine_link *e
     struct container *c = xcalloc(1, sizeof(*c));
     c->table = t;
     c->engine = engine;
-    snprintf(c->id, sizeof(c->id), "%s", id);
+    CSTR_COPY(c->id, id);
     snprintf(c->name, sizeof(c->name), "%.12s", id);
     c->probe = (struct port_probe){.loop = t->loop, .done = on_probed};
     ev_init(&c->timer, on_timer);

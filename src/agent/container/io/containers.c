@@ -9,7 +9,9 @@
 #include <unistd.h>
 
 #include "agent/container/io/container.h"
+#include "base/array.h"
 #include "base/io/clock.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 
 #define IDLE_CONNECTIONS_MAX 4
@@ -181,7 +183,7 @@ static void on_listed(void *arg, struct engine_link *engine)
 
     const char *host_address = source_host_address(all->table.source);
     if (strcmp(host_address, all->host_address) != 0) {
-        snprintf(all->host_address, sizeof(all->host_address), "%s", host_address);
+        CSTR_COPY(all->host_address, host_address);
         inspect_all(all);
     }
     uint64_t now_ms = clock_mono_ms();
@@ -238,7 +240,7 @@ static void on_wakeup(struct ev_loop *loop, ev_timer *timer, int revents)
 
 static size_t count_engines(const struct containers_options *o)
 {
-    return o->n_engines != 0 ? o->n_engines : sizeof(usual_sockets) / sizeof(usual_sockets[0]);
+    return o->n_engines != 0 ? o->n_engines : ARRAY_LEN(usual_sockets);
 }
 
 static int add_engine(struct container_source *all, const char *socket, bool is_optional, struct err *e)

@@ -14,6 +14,7 @@
 
 #include "base/backoff.h"
 #include "base/io/clock.h"
+#include "base/io/timer.h"
 #include "base/minmax.h"
 
 #define HTTP_OK              200
@@ -36,9 +37,7 @@
 
 static void schedule(struct engine_link *engine, uint32_t delay_ms)
 {
-    ev_timer_stop(engine->o.loop, &engine->timer);
-    ev_timer_set(&engine->timer, delay_ms / 1000.0, 0);
-    ev_timer_start(engine->o.loop, &engine->timer);
+    timer_restart(engine->o.loop, &engine->timer, delay_ms / 1000.0);
 }
 
 static void report_failure(struct engine_link *engine, const char *reason)

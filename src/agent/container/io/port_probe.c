@@ -8,6 +8,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/io/timer.h"
 #include "base/list.h"
 
 #define CONNECT_TIMEOUT_S 2.0 /* allows for one lost SYN */
@@ -33,10 +34,8 @@ static void finish(struct port_probe *p, enum port_state result)
 static void finish_after(struct port_probe *p, double delay_s, enum port_state result)
 {
     p->timeout_result = result;
-    ev_timer_stop(p->loop, &p->timer);
     ev_now_update(p->loop);
-    ev_timer_set(&p->timer, delay_s, 0);
-    ev_timer_start(p->loop, &p->timer);
+    timer_restart(p->loop, &p->timer, delay_s);
 }
 
 static void watch(struct port_probe *p, int events)

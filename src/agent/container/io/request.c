@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 
 #define HTTP_OK 200
@@ -28,7 +29,7 @@ static void on_object(void *arg, json_t *object)
     if (status_of(r) == HTTP_OK)
         r->o.on_object(r->o.arg, object);
     else
-        snprintf(r->message, sizeof(r->message), "%s", object_text(object, "message"));
+        CSTR_COPY(r->message, object_text(object, "message"));
 }
 
 static size_t on_body(char *data, size_t size, size_t n, void *arg)
@@ -101,7 +102,7 @@ void engine_request_done(void *arg, CURL *easy, CURLcode code)
         status = status_of(r);
         snprintf(reason, sizeof(reason), "HTTP status %ld%s%s", status, r->message[0] != '\0' ? ": " : "", r->message);
     } else {
-        snprintf(reason, sizeof(reason), "%s", curl_easy_strerror(code));
+        CSTR_COPY(reason, curl_easy_strerror(code));
     }
     struct engine_request_options o = r->o;
     request_free(r);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 
 /* Returns the status to show for check `k`. One without a result takes the instance's status. One that only controls a
  * tag always passes, because clients would otherwise drop every instance that lacks the tag. */
@@ -26,8 +27,8 @@ static enum check_status status_at(const struct instance *i, uint16_t k)
 /* Returns the output of check `k`: that of its last run here, else the one that catalog/register stored, else "". */
 static const char *output_at(const struct instance *i, uint16_t k)
 {
-    if (k < instance_n_checks(i) && i->checks->states[k].output.text != NULL)
-        return i->checks->states[k].output.text;
+    if (k < instance_n_checks(i) && i->checks->states[k].output != NULL)
+        return i->checks->states[k].output;
     const char *stored = spec_check_meta(i->spec, META_OUTPUT, k);
     return stored != NULL ? stored : "";
 }
@@ -54,12 +55,12 @@ static void fill_real(const struct instance *i, uint16_t k, struct consul_check 
     const char *notes = spec_check_meta(i->spec, META_NOTES, k);
     http_check_id(i, k, out->id);
     if (name != NULL)
-        snprintf(out->name, sizeof(out->name), "%s", name);
+        CSTR_COPY(out->name, name);
     else
         snprintf(out->name, sizeof(out->name), "Service '%s' check", i->service->name);
     out->status = status_at(i, k);
     out->output = output_at(i, k);
-    out->public_len = k < instance_n_checks(i) ? i->checks->states[k].output.public_len : 0;
+    out->public_len = k < instance_n_checks(i) ? i->checks->states[k].public_len : 0;
     out->notes = notes != NULL ? notes : "";
     out->type = consul_type_name(http_check_spec(i, k)->type);
 }

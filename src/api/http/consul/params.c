@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <strings.h>
 
+#include "base/array.h"
 #include "base/duration.h"
 #include "api/http/consul/handlers.h"
 
@@ -32,7 +33,7 @@ static bool reject_scope(struct http_call *call)
         {"sg", http_param(call, "sg"), "", ""},
         {"segment", http_param(call, "segment"), "", "_all"},
     };
-    for (size_t i = 0; i < sizeof(scopes) / sizeof(scopes[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(scopes); i++) {
         const char *value = scopes[i].value;
         if (!is_set(value))
             continue;

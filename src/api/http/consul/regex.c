@@ -3,7 +3,6 @@
 #include "api/http/consul/regex.h"
 
 #include <limits.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/minmax.h"

@@ -9,10 +9,11 @@
  * store is unavailable. */
 #include "api/http/consul/consul.h"
 #include "api/http/consul/draft.h"
-#include "api/http/consul/handlers.h"
 
-#include <stdio.h>
 #include <stdlib.h>
+
+#include "base/text/cstr.h"
+#include "api/http/consul/handlers.h"
 
 #define RETRIES_MAX (2 * DEFINITION_CHECKS_MAX) /* each retry means that another request has succeeded */
 
@@ -117,10 +118,10 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
     bool is_update = d->old != NULL && d->old == registry_find(registry, d->service, spec->id);
     r->has_old = d->old != NULL && !is_update && registry_file(registry, d->old) == NULL;
     if (r->has_old) {
-        snprintf(r->old_service, sizeof(r->old_service), "%s", d->old->service->name);
-        snprintf(r->old_id, sizeof(r->old_id), "%s", d->old->spec->id);
+        CSTR_COPY(r->old_service, d->old->service->name);
+        CSTR_COPY(r->old_id, d->old->spec->id);
     }
-    snprintf(r->service, sizeof(r->service), "%s", d->service);
+    CSTR_COPY(r->service, d->service);
     call->event = (struct event){.type = EVENT_REGISTER, .service = r->service, .id = spec->id};
     call->event.u.reg.spec = spec;
     if (is_update)

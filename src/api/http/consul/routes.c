@@ -1,8 +1,8 @@
 /* Routes of the Consul-compatible API. The table is searched in order, so the busiest routes come first. WRITE_OLD
  * routes also accept GET, for clients written before Consul 1.0. */
 #include "api/http/consul/filter.h"
-#include "api/http/consul/handlers.h"
 #include "api/http/routes.h"
+#include "api/http/consul/handlers.h"
 
 #define READ(pattern, right, run) HTTP_GET, pattern, right, run
 #define WRITE(pattern, run)       HTTP_PUT, pattern, RIGHT_CUSTOM, run

@@ -1,6 +1,8 @@
 /* The parts of Consul's API beyond service discovery. The key-value store appears empty, because proxies and
  * frameworks watch optional keys. Everything else fails with a message that names the feature. */
 #include "api/http/consul/consul.h"
+
+#include "base/array.h"
 #include "api/http/consul/handlers.h"
 
 #define KV_INDEX         1    /* the index of an empty store in Consul */
@@ -33,7 +35,7 @@ static const struct unsupported_feature {
 
 static const struct unsupported_feature *find_feature(const char *path)
 {
-    for (size_t i = 0; i < sizeof(features) / sizeof(features[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(features); i++) {
         size_t len = strlen(features[i].path);
         if (strncmp(path, features[i].path, len) == 0 && (path[len] == '\0' || path[len] == '/'))
             return &features[i];

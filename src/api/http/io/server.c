@@ -217,7 +217,7 @@ int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct er
 {
     struct httpd *h = calloc(1, sizeof(*h));
     if (h == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     const struct core_deps *parts = core_deps(deps->core);
     uint64_t revision = registry_revision(parts->registry);
     h->loop = deps->loop;

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/number.h"
 #include "api/http/io/server_private.h"
@@ -285,7 +286,7 @@ static enum http_method method_of(const char *name)
         enum http_method method;
     } methods[] = {{"GET", HTTP_GET},   {"HEAD", HTTP_GET},      {"PUT", HTTP_PUT},
                    {"POST", HTTP_POST}, {"DELETE", HTTP_DELETE}, {"OPTIONS", HTTP_OPTIONS}};
-    for (size_t i = 0; i < sizeof(methods) / sizeof(methods[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(methods); i++)
         if (strcmp(methods[i].name, name) == 0)
             return methods[i].method;
     return HTTP_OTHER;

@@ -34,7 +34,7 @@ int httpd_tls_load(const struct config *config, struct httpd_tls **out, struct e
     struct httpd_tls *t = calloc(1, sizeof(*t));
     *out = t; /* The caller releases it after an error too. */
     if (t == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     *t = (struct httpd_tls){.refs = 1, .requires_client_cert = c->tls_client_ca != NULL};
     int rc = secret_check(c->tls_key, "tls_key", e);
     if (rc != 0)

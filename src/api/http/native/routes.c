@@ -1,5 +1,6 @@
 /* Routes of the native API: features without a Consul equivalent, and endpoints for Prometheus and Envoy. */
 #include "api/http/native/native.h"
+
 #include "api/http/routes.h"
 
 const struct http_route http_api_routes[] = {

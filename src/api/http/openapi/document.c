@@ -5,6 +5,7 @@
 #include "api/http/http.h"
 #include "api/http/openapi/schema.h"
 #include "api/http/routes.h"
+#include "base/array.h"
 
 #define PATH_SIZE      256
 #define TEXT           "text/plain"
@@ -130,7 +131,7 @@ static void write_responses(struct json *j, const struct http_route *r)
     json_open(j, "responses", '{');
     if (strcmp(r->pattern, ALWAYS_MISSING) != 0)
         write_success(j, r);
-    for (size_t i = 0; i < sizeof(other_responses) / sizeof(other_responses[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(other_responses); i++)
         if (strcmp(other_responses[i].pattern, r->pattern) == 0)
             write_response(j, &other_responses[i].response);
     write_error_reference(j, "400", "Invalid");
@@ -201,7 +202,7 @@ static void write_path_item(struct json *j, const struct http_route *row)
         for (const struct http_route *r = *table; r->pattern != NULL; r++) {
             if (strcmp(r->pattern, row->pattern) != 0)
                 continue;
-            for (size_t i = 0; i < sizeof(methods) / sizeof(methods[0]); i++)
+            for (size_t i = 0; i < ARRAY_LEN(methods); i++)
                 if ((r->methods & methods[i].method) != 0)
                     write_operation(j, methods[i].name, r);
         }
@@ -221,7 +222,7 @@ static void write_components(struct json *j)
     json_close(j, '}');
     json_close(j, '}');
     json_open(j, "responses", '{');
-    for (size_t i = 0; i < sizeof(errors) / sizeof(errors[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(errors); i++)
         write_response(j, &errors[i]);
     json_close(j, '}');
     json_open(j, "schemas", '{');

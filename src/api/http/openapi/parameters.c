@@ -3,6 +3,7 @@
 
 #include "api/http/http.h"
 #include "api/http/openapi/schema.h"
+#include "base/array.h"
 
 /* A parameter has the first row with its name whose path is a prefix of the route's pattern. */
 static const struct parameter {
@@ -67,7 +68,7 @@ static const struct parameter {
 static const struct parameter *find_parameter(const struct http_route *r, const char *name)
 {
     static const struct parameter undescribed = {.type = "optional string"}; /* The test rejects its NULL help. */
-    for (size_t i = 0; i < sizeof(parameters) / sizeof(parameters[0]); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(parameters); i++) {
         const struct parameter *p = &parameters[i];
         if (strcmp(p->name, name) == 0 && strncmp(r->pattern, p->path, strlen(p->path)) == 0)
             return p;

@@ -2,10 +2,10 @@
 
 #include "api/resp/io/module.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "platform/net/sockets.h"
 #include "platform/net/tls.h"
 #include "control/notify/io/module.h"
@@ -73,7 +73,7 @@ static void start_test(void *self, const char *name, uint64_t request)
     struct err e;
     int rc;
     if (t == NULL) {
-        rc = err_set(&e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        rc = err_set_code(&e, ERR_NOMEM);
     } else {
         *t = (struct pending_test){.protocol = p, .request = request};
         rc = notifiers_test(p->deps.alerting->notifiers, name, on_tested, t, &e);
@@ -118,7 +118,7 @@ static void start_flush(void *self, const struct dns_name *domain, const struct 
     struct pending_flush *pending = malloc(sizeof(*pending));
     if (pending == NULL) {
         struct err e;
-        (void)err_set(&e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        (void)err_set_code(&e, ERR_NOMEM);
         protocol_server_reply(p->server, request, write_error, &e);
         return;
     }
@@ -146,7 +146,7 @@ static void start_forget(void *self, const char *node, const struct actor *actor
     }
     p->forget = (struct pending_forget){
         .request = request, .deadline_ms = p->deps.time->mono_ms + FORGET_TIMEOUT_MS, .actor = *actor};
-    snprintf(p->forget.node, sizeof(p->forget.node), "%s", node);
+    CSTR_COPY(p->forget.node, node);
 }
 
 /* Replies to the pending FORGET once the mark has come back from etcd, or the time is up. The cluster's timers ensure

@@ -202,8 +202,7 @@ static void on_linger(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct protocol_server *c = CONTAINER_OF(timer, struct protocol_server, linger);
 
-    while (!list_is_empty(&c->lingering)) {
-        struct conn *first = CONTAINER_OF(c->lingering.next, struct conn, closing);
+    LIST_WHILE_FIRST (struct conn, first, &c->lingering, closing) {
         if (first->linger_until_ms > c->shared.time->mono_ms) {
             protocol_arm_linger(c);
             return;
@@ -255,8 +254,7 @@ void protocol_server_changed(void *server)
 
 void protocol_server_flush(struct protocol_server *c)
 {
-    while (!list_is_empty(&c->dirty)) {
-        struct conn *conn = CONTAINER_OF(c->dirty.next, struct conn, dirty);
+    LIST_WHILE_FIRST (struct conn, conn, &c->dirty, dirty) {
         list_remove(&conn->dirty);
         conn_flush(conn, false);
     }

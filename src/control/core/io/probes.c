@@ -201,7 +201,7 @@ static int refresh_guard(struct probes *p, struct err *e)
     add_own_addresses(&next, p->deps.hostnet);
     if (next.own.failed || next.endpoints.failed) {
         guard_fini(&next);
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     }
     guard_fini(&p->guard);
     p->guard = next;

@@ -5,10 +5,10 @@
 #include "base/minmax.h"
 #include "control/etcdsync/io/exports.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "platform/etcd/options.h"
 #include "control/etcdsync/io/module.h"
 #include "platform/sys/random.h"
@@ -25,7 +25,7 @@ struct exports {
 static void on_report(void *arg, const char *reason)
 {
     struct exports *x = arg;
-    snprintf(x->error, sizeof(x->error), "%s", reason != NULL ? reason : "");
+    CSTR_COPY(x->error, reason != NULL ? reason : "");
     if (reason != NULL)
         log_event(LOG_LEVEL_WARN, "export_stalled", "reason", reason, "impact", "the operation will be retried", NULL);
     else

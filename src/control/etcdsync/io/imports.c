@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "platform/etcd/options.h"
 #include "platform/sys/random.h"
 
@@ -70,7 +71,7 @@ static void on_report(void *arg, const char *key, const char *reason)
         log_event(LOG_LEVEL_INFO, "import_resumed", NULL);
         return;
     }
-    snprintf(m->error, sizeof(m->error), "%s", reason);
+    CSTR_COPY(m->error, reason);
     const char *impact = "the operation will be retried";
     if (m->is_complete)
         impact = "previously imported instances are still served but are not updated";

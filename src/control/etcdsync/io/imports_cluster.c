@@ -167,8 +167,7 @@ uint64_t imports_cluster_next_ms(const struct imports *m)
 
 void imports_cluster_clear(struct imports *m)
 {
-    while (!list_is_empty(&m->pending)) {
-        struct pending_import *item = CONTAINER_OF(m->pending.next, struct pending_import, link);
+    LIST_WHILE_FIRST (struct pending_import, item, &m->pending, link) {
         list_remove(&item->link);
         free(item);
     }

@@ -8,13 +8,13 @@
  * instance's health. */
 #include "control/health/io/probe_grpc.h"
 
-#include <arpa/inet.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"
 #include "base/io/clock.h"
+#include "base/io/timer.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "control/health/io/connect_watch.h"
@@ -107,8 +107,7 @@ static void keep_connection(struct probe *p)
     p->connection = NULL;
     c->probe = NULL;
     map_insert(&c->owner->idle, &c->node, c->key);
-    ev_timer_set(&c->expiry, IDLE_MS / 1e3, 0.);
-    ev_timer_start(c->owner->loop, &c->expiry);
+    timer_restart(c->owner->loop, &c->expiry, IDLE_MS / 1e3);
 }
 
 /* Returns an idle connection that the probe may use, or NULL. Only adaptive checks reuse one. It closes the connection
@@ -301,7 +300,7 @@ static int reuse_connection(struct probe *p, struct connection *c, struct err *e
     c->probe = p;
     p->connection = c;
     if (!start_call(p))
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     return 0;
 }
 
@@ -330,7 +329,7 @@ static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct 
         return rc;
     c = malloc(sizeof(*c));
     if (c == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     *c = (struct connection){.owner = g, .probe = p, .key = key, .endpoint = job->endpoint};
     ev_init(&c->expiry, on_expiry);
     c->expiry.data = c;
@@ -339,7 +338,7 @@ static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct 
     struct grpc_callbacks callbacks = {.arg = c, .opened = on_opened, .closed = on_closed};
     rc = grpc_new(&o, &callbacks, &c->grpc);
     if (rc != 0)
-        return err_set(e, rc, "%s", err_string(rc));
+        return err_set_code(e, rc);
     return 0;
 }
 
@@ -401,8 +400,8 @@ void probe_grpc_free(struct probe_grpc *g)
 {
     if (g == NULL)
         return;
-    while (!list_is_empty(&g->running))
-        probe_free(CONTAINER_OF(g->running.next, struct probe, link));
+    LIST_WHILE_FIRST (struct probe, first, &g->running, link)
+        probe_free(first);
     MAP_FOR_EACH_SAFE (struct connection, c, &g->idle, node)
         connection_free(c);
     map_fini(&g->idle);

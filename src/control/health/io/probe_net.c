@@ -23,6 +23,7 @@
 #include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/list.h"
+#include "base/text/cstr.h"
 #include "control/health/io/connect_watch.h"
 #include "control/health/io/idle.h"
 #include "control/health/io/lookups.h"
@@ -345,7 +346,7 @@ static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_
 /* Sets the transfer's error message and returns `code`. It does not end the probe. */
 static CURLcode set_error(struct probe_transfer *t, CURLcode code, const char *message)
 {
-    snprintf(t->error, sizeof(t->error), "%s", message);
+    CSTR_COPY(t->error, message);
     return code;
 }
 
@@ -552,8 +553,7 @@ int probe_net_new(const struct prober_options *o, struct probe_net **out)
 
 static void free_all(struct list *transfers)
 {
-    while (!list_is_empty(transfers)) {
-        struct probe_transfer *t = CONTAINER_OF(transfers->next, struct probe_transfer, link);
+    LIST_WHILE_FIRST (struct probe_transfer, t, transfers, link) {
         list_remove(&t->link);
         transfer_free(t);
     }

@@ -117,7 +117,7 @@ int script_start(struct script_runner *r, const struct program *s, const struct 
 {
     char **env = script_env(job);
     if (env == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     const struct program_job program = {
         .arg = r, .number = job->probe, .program = s, .env = env, .timeout_ms = timeout_of(s, job->check_spec)};
     int rc = program_start(r->programs, &program, e);

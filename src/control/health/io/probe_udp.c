@@ -128,6 +128,6 @@ int probe_udp_start(struct probe_udp *u, const struct probe_job *job, const stru
 
 void probe_udp_fini(struct probe_udp *u)
 {
-    while (!list_is_empty(&u->running))
-        exchange_free(CONTAINER_OF(u->running.next, struct udp_exchange, link));
+    LIST_WHILE_FIRST (struct udp_exchange, first, &u->running, link)
+        exchange_free(first);
 }

@@ -5,7 +5,6 @@
 #include "control/health/io/prober.h"
 
 #include <errno.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -13,6 +12,7 @@
 #include "base/io/clock.h"
 #include "base/list.h"
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "control/health/io/idle.h"
 #include "control/health/io/lookups.h"
 #include "control/health/io/probe_grpc.h"
@@ -50,8 +50,7 @@ struct prober {
 static void deliver_results(struct ev_loop *loop, ev_timer *timer, int revents)
 {
     struct prober *p = timer->data;
-    while (!list_is_empty(&p->results)) {
-        struct queued_result *a = CONTAINER_OF(p->results.next, struct queued_result, link);
+    LIST_WHILE_FIRST (struct queued_result, a, &p->results, link) {
         const struct probe_result result = result_error(a->output);
         list_remove(&a->link);
         p->done(p->arg, a->probe, &result);
@@ -65,9 +64,9 @@ static int report_invalid(struct prober *p, const struct probe_job *job, struct 
 {
     struct queued_result *a = malloc(sizeof(*a));
     if (a == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     a->probe = job->probe;
-    snprintf(a->output, sizeof(a->output), "%s", e->text);
+    CSTR_COPY(a->output, e->text);
     list_push(&p->results, &a->link);
     if (!ev_is_active(&p->result_timer)) {
         ev_timer_set(&p->result_timer, 0., 0.);
@@ -156,7 +155,7 @@ static int create_probers(struct prober *p, const struct prober_options *o, stru
     if (rc == 0)
         rc = probe_grpc_new(&options, &p->grpc);
     if (rc != 0)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     return 0;
 }
 
@@ -164,7 +163,7 @@ int prober_new(const struct prober_options *o, struct prober **out, struct err *
 {
     struct prober *p = calloc(1, sizeof(*p));
     if (p == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     *p = (struct prober){.loop = o->loop, .guard = o->guard, .done = o->done, .arg = o->arg};
     p->udp = (struct probe_udp){.loop = o->loop, .lookups = &p->lookups, .done = o->done, .arg = o->arg};
     p->tcp = (struct probe_tcp){.loop = o->loop, .done = o->done, .arg = o->arg};
@@ -195,8 +194,7 @@ void prober_free(struct prober *p)
     script_runner_free(p->runner);
     program_table_free(p->scripts);
     ev_timer_stop(p->loop, &p->result_timer);
-    while (!list_is_empty(&p->results)) {
-        struct queued_result *a = CONTAINER_OF(p->results.next, struct queued_result, link);
+    LIST_WHILE_FIRST (struct queued_result, a, &p->results, link) {
         list_remove(&a->link);
         free(a);
     }

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/text/cstr.h"
 
 /* Parses an IP address, with IPv4 mapped to IPv6. Returns false for a host name. Like getaddrinfo, accepts short forms
  * such as 127.1. */
@@ -55,7 +56,7 @@ void target_init(struct probe_target *t, const struct probe_job *job, const stru
     const char *host = check->host;
     if (t->is_instance)
         host = spec_target(job->spec, NULL, registered);
-    snprintf(t->host, sizeof(t->host), "%s", host);
+    CSTR_COPY(t->host, host);
     spec_target(job->spec, job->resolved, t->instance);
     t->replaces_loopback = check->is_consul && !job->is_local && !is_own(t, t->instance);
 

@@ -422,7 +422,7 @@ static int load_secret(const char *value, const char *option, char **out, struct
         return password_load(value, option, out, e);
     *out = shared_content_decode(value);
     if (*out == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     return 0;
 }
 

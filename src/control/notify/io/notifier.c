@@ -22,6 +22,7 @@
 
 #include "base/io/clock.h"
 #include "base/must.h"
+#include "base/text/cstr.h"
 #include "control/notify/io/private.h"
 #include "control/notify/text.h"
 #include "platform/sys/exec_env.h"
@@ -70,7 +71,7 @@ void delivery_end(struct delivery *d, int code, const char *remedy, const char *
 {
     va_list args;
     va_start(args, fmt);
-    (void)vsnprintf(d->reason, sizeof(d->reason), fmt, args);
+    vsnprintf(d->reason, sizeof(d->reason), fmt, args);
     va_end(args);
     d->code = code;
     d->remedy = remedy;
@@ -174,14 +175,14 @@ static int make_program(struct notifier *n, struct err *e)
     s.command = (char *)command.data;
     int rc;
     if (command.failed)
-        rc = err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        rc = err_set_code(e, ERR_NOMEM);
     else
         rc = program_init(&n->program, &s, e);
     buf_fini(&command);
     if (rc != 0)
         return rc;
     if (program_runner_new(n->loop, on_program_end, &n->programs) != 0)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     return 0;
 }
 
@@ -204,7 +205,7 @@ static void put_syslog_header(const struct notify_message *m, struct buf *out)
 static int send_datagram(const char *path, const struct buf *data)
 {
     struct sockaddr_un to = {.sun_family = AF_UNIX};
-    (void)snprintf(to.sun_path, sizeof(to.sun_path), "%s", path);
+    CSTR_COPY(to.sun_path, path);
     int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
     if (fd < 0)
         return errno;
@@ -307,13 +308,13 @@ static void choose_from(struct notifier *n)
 {
     const struct config_notify *c = n->config;
     if (c->from != NULL) {
-        (void)snprintf(n->from, sizeof(n->from), "%s", c->from);
+        CSTR_COPY(n->from, c->from);
         return;
     }
     const char *at_domain = NULL;
     if (c->n_to > 0)
         at_domain = strrchr(c->to[0], '@');
-    (void)snprintf(n->from, sizeof(n->from), "rollcall%s", at_domain != NULL ? at_domain : "");
+    snprintf(n->from, sizeof(n->from), "rollcall%s", at_domain != NULL ? at_domain : "");
 }
 
 bool notifier_needs_system_ca(const struct config_notify *c)
@@ -323,14 +324,6 @@ bool notifier_needs_system_ca(const struct config_notify *c)
     if (c->type == CONFIG_NOTIFY_MAIL)
         return c->command == NULL; /* A server with implicit TLS needs it even with tls = no. */
     return c->type == CONFIG_NOTIFY_WEBHOOK && strncmp(c->url, "https:", strlen("https:")) == 0;
-}
-
-/* Compares two strings, each of which may be NULL. */
-static bool is_equal(const char *a, const char *b)
-{
-    if (a == NULL || b == NULL)
-        return a == b;
-    return strcmp(a, b) == 0;
 }
 
 static bool has_same_recipients(const struct config_notify *a, const struct config_notify *b)
@@ -346,9 +339,9 @@ static bool has_same_recipients(const struct config_notify *a, const struct conf
 bool notifier_is_same(const struct config_notify *a, const struct config_notify *b)
 {
     return has_same_recipients(a, b) && a->type == b->type && a->format == b->format && a->has_tls == b->has_tls &&
-           is_equal(a->url, b->url) && is_equal(a->server, b->server) && is_equal(a->command, b->command) &&
-           is_equal(a->from, b->from) && is_equal(a->user, b->user) && is_equal(a->password, b->password) &&
-           is_equal(a->secret, b->secret) && is_equal(a->ca_file, b->ca_file);
+           cstr_equal(a->url, b->url) && cstr_equal(a->server, b->server) && cstr_equal(a->command, b->command) &&
+           cstr_equal(a->from, b->from) && cstr_equal(a->user, b->user) && cstr_equal(a->password, b->password) &&
+           cstr_equal(a->secret, b->secret) && cstr_equal(a->ca_file, b->ca_file);
 }
 
 void notifier_reconfigure(struct notifier *n, const struct config_notify *c)
@@ -366,7 +359,7 @@ int notifier_new(struct ev_loop *loop, const struct config_notify *c, struct tls
 {
     struct notifier *n = calloc(1, sizeof(*n));
     if (n == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     *n = (struct notifier){.loop = loop, .config = c, .system = system};
     choose_from(n);
     int rc = 0;

@@ -72,7 +72,7 @@ int notifiers_configure(struct notifiers *n, const struct config *c, struct err 
     size_t count = notify_config_count(c);
     struct notifier **next = calloc(count + 1, sizeof(struct notifier *)); /* calloc(0) may return NULL */
     if (next == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     for (size_t i = 0; i < count; i++) {
         struct notifier **old = find(n, sections[i].name);
         if (old != NULL && notifier_is_same(&sections[i], notifier_config(*old)))

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
 #include "control/notify/io/transfer.h"
 
 #define MAIL_TIMEOUT_S 120.  /* allows for slow spam filters; a premature timeout would duplicate the mail */
@@ -126,7 +127,7 @@ static void handle_reply(struct transfer *t, char kind)
     } else if (s->step == SMTP_MESSAGE && kind == REPLY_COMPLETED) {
         end_transaction(t, CURLE_OK);
     } else {
-        (void)snprintf(t->error, sizeof(t->error), "unexpected SMTP reply");
+        snprintf(t->error, sizeof(t->error), "unexpected SMTP reply");
         end_transaction(t, CURLE_SEND_ERROR);
     }
 }
@@ -159,7 +160,7 @@ static void process_lines(struct transfer *t)
 /* Ends the mail transaction, and the delivery, as failed for this reason. */
 static void fail_receiving(struct transfer *t, const char *reason)
 {
-    (void)snprintf(t->error, sizeof(t->error), "%s", reason);
+    CSTR_COPY(t->error, reason);
     end_transaction(t, CURLE_RECV_ERROR);
 }
 
@@ -193,7 +194,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events)
 static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
 {
     struct transfer *t = timer->data;
-    (void)snprintf(t->error, sizeof(t->error), "request timed out");
+    snprintf(t->error, sizeof(t->error), "request timed out");
     end_transaction(t, CURLE_OPERATION_TIMEDOUT);
 }
 

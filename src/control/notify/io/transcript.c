@@ -61,7 +61,7 @@ static void append_line(struct transfer *t, char mark, const char *line, size_t 
 
 static void copy_line(char to[REPLY_MAX], const char *line, size_t len)
 {
-    (void)snprintf(to, REPLY_MAX, "%.*s", (int)len, line);
+    snprintf(to, REPLY_MAX, "%.*s", (int)len, line);
 }
 
 static bool line_starts_with(const char *line, size_t len, const char *prefix)
@@ -163,7 +163,7 @@ int transfer_on_debug(CURL *easy, curl_infotype type, char *data, size_t len, vo
     char text[48];
     switch (type) {
     case CURLINFO_DATA_OUT:
-        (void)snprintf(text, sizeof(text), "(%zu bytes of the message)", len);
+        snprintf(text, sizeof(text), "(%zu bytes of the message)", len);
         append_line(t, '>', text, strlen(text));
         break;
     case CURLINFO_TEXT:

@@ -18,11 +18,12 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "platform/net/curl_loop.h"
-#include "platform/net/dial.h"
 #include "control/notify/io/transfer.h"
+#include "platform/net/dial.h"
 
 #define TIMEOUT_MS        30000L /* covers a whole webhook request, or SMTP up to authentication */
 #define CONNECT_MS        20000L /* connect timeout; for SMTP it includes the server's greeting */
@@ -41,7 +42,7 @@ static void host_of(const struct config_notify *c, char out[CONFIG_HOST_MAX + 1]
     const char *scheme_end = strstr(at, "://");
     if (scheme_end != NULL)
         at = scheme_end + strlen("://");
-    (void)snprintf(out, CONFIG_HOST_MAX + 1, "%.*s", (int)strcspn(at, "/?#"), at);
+    snprintf(out, CONFIG_HOST_MAX + 1, "%.*s", (int)strcspn(at, "/?#"), at);
 }
 
 /* Returns true if the mail server has replied that it requires authentication (RFC 4954 section 6). */
@@ -311,7 +312,7 @@ static bool is_loopback(const char *host)
 {
     char name[CONFIG_HOST_MAX + 1];
     uint8_t address[4];
-    (void)snprintf(name, sizeof(name), "%.*s", (int)strcspn(host, ":"), host);
+    snprintf(name, sizeof(name), "%.*s", (int)strcspn(host, ":"), host);
     if (inet_pton(AF_INET, name, address) == 1)
         return address[0] == IN_LOOPBACKNET;
     return strcmp(name, "localhost") == 0 || ascii_has_prefix(host, "[::1]");
@@ -335,7 +336,7 @@ static bool set_mail(struct transfer *t)
     const struct config_notify *c = t->delivery->owner->config;
     char host[CONFIG_HOST_MAX + 1], url[CONFIG_HOST_MAX + 16];
     host_of(c, host);
-    (void)snprintf(url, sizeof(url), "%s://%s", uses_implicit_tls(c->server, host) ? "smtps" : "smtp", host);
+    snprintf(url, sizeof(url), "%s://%s", uses_implicit_tls(c->server, host) ? "smtps" : "smtp", host);
     long starttls = CURLUSESSL_ALL;
     long verify_peer = 1;
     long verify_host = 2;
@@ -418,9 +419,9 @@ static bool set_url(struct transfer *t)
 static bool add_headers(struct transfer *t)
 {
     char id[64];
-    (void)snprintf(id, sizeof(id), "X-Rollcall-Id: %s", t->delivery->id);
+    snprintf(id, sizeof(id), "X-Rollcall-Id: %s", t->delivery->id);
     const char *const headers[] = {"Content-Type: application/json", "Expect:", id};
-    for (size_t i = 0; i < sizeof(headers) / sizeof(headers[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(headers); i++)
         if (!add_header(t, headers[i]))
             return false;
     const char *secret = t->delivery->owner->config->secret;

@@ -16,6 +16,7 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "control/core/core.h"
 #include "control/servicefile/io/watch.h"
 #include "control/store/options.h"
@@ -406,7 +407,7 @@ static void adopt_address(struct services *v)
         log_event(LOG_LEVEL_WARN, "host_drain_left", "host", v->address, "address", next, "impact",
                   "instances that follow this host's address are no longer drained", "remedy",
                   "run rollcall drain --host with the new address", NULL);
-    snprintf(v->address, sizeof(v->address), "%s", next);
+    CSTR_COPY(v->address, next);
 }
 
 /* Starts a scan with the current configuration, and renews the watch on the directory. A forced scan parses unchanged

@@ -26,6 +26,7 @@
 #include "base/buf.h"
 #include "base/hash.h"
 #include "base/io/file.h"
+#include "base/io/timer.h"
 #include "base/list.h"
 #include "control/servicefile/file.h"
 
@@ -227,11 +228,9 @@ static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
  * series. */
 static void schedule_rescan(struct services_watch *w)
 {
-    ev_timer_stop(w->loop, &w->debounce);
-    ev_timer_set(&w->debounce, DEBOUNCE_S, 0);
-    ev_timer_start(w->loop, &w->debounce);
+    timer_restart(w->loop, &w->debounce, DEBOUNCE_S);
     if (!ev_is_active(&w->delay)) {
-        ev_timer_set(&w->delay, DELAY_MAX_S, 0);
+        ev_timer_set(&w->delay, DELAY_MAX_S, 0.);
         ev_timer_start(w->loop, &w->delay);
     }
 }
@@ -389,7 +388,5 @@ void services_watch_set(struct services_watch *w, const char *path)
 
 void services_watch_retry(struct services_watch *w)
 {
-    ev_timer_stop(w->loop, &w->poll);
-    ev_timer_set(&w->poll, POLL_S, 0);
-    ev_timer_start(w->loop, &w->poll);
+    timer_restart(w->loop, &w->poll, POLL_S);
 }

@@ -3,11 +3,12 @@
 
 #include <string.h>
 
+#include "base/array.h"
 #include "control/store/io/sqlite.h"
 
 static const struct store_vtable *const stores[] = {&store_memory, &store_sqlite};
 
-#define N_STORES (sizeof(stores) / sizeof(stores[0]))
+#define N_STORES ARRAY_LEN(stores)
 
 const struct store_vtable *store_at(size_t index)
 {

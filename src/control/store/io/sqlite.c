@@ -33,6 +33,7 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "model/spec/spec.h"
 #include "model/spec/spec_text.h"
 #include "control/store/io/sqlite_file.h"
@@ -133,7 +134,7 @@ static void update_status(struct sqlite_store *s, int rc, const struct err *e)
     if (rc == 0)
         s->status.error[0] = '\0';
     else
-        (void)snprintf(s->status.error, sizeof(s->status.error), "%s", e->text);
+        CSTR_COPY(s->status.error, e->text);
     pthread_mutex_unlock(&s->lock);
     bool is_failing = rc != 0;
     if (is_failing != was_failing)
@@ -354,7 +355,7 @@ static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, s
 {
     struct sqlite_store *s = calloc(1, sizeof(*s));
     if (s == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     s->base.vtable = &store_sqlite;
     s->wake = wake;
     s->wake_arg = wake_arg;
@@ -368,7 +369,7 @@ static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, s
     int in_flight_rc = kv_init(&s->kv_in_flight);
     if (s->path == NULL || pending_rc != 0 || in_flight_rc != 0) {
         sqlite_close(&s->base);
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     }
     int rc = sqlite_file_open(path, &s->file, e);
     if (rc == 0) {
@@ -533,7 +534,7 @@ static bool check_hung(struct sqlite_store *s)
 {
     bool is_hung = s->busy_since_ms != 0 && clock_mono_ms() - s->busy_since_ms >= HANG_MS;
     if (is_hung && s->status.error[0] == '\0') {
-        (void)snprintf(s->status.error, sizeof(s->status.error), "%s: disk I/O is stalled", s->path);
+        snprintf(s->status.error, sizeof(s->status.error), "%s: disk I/O is stalled", s->path);
         log_event(LOG_LEVEL_ERROR, "store_failing", "reason", s->status.error, "impact",
                   "registrations and other changes are delayed until the store responds; "
                   "lease expiry and health checks continue",

@@ -15,6 +15,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/minmax.h"
 #include "control/store/io/sqlite_schema.h"
 
@@ -32,7 +33,7 @@ PRINTF_LIKE(3, 4) static void report(struct sqlite_audit *a, enum sqlite_verdict
     a->verdict = verdict;
     va_list args;
     va_start(args, format);
-    (void)vsnprintf(a->finding, sizeof(a->finding), format, args);
+    vsnprintf(a->finding, sizeof(a->finding), format, args);
     va_end(args);
     for (char *c = a->finding; *c != '\0'; c++)
         if (!isprint((unsigned char)*c))
@@ -81,7 +82,7 @@ static int check_definition(struct auditor *a, enum sqlite_table table)
     if (expected == NULL)
         return SQLITE_NOMEM;
     sqlite3_stmt *row;
-    (void)snprintf(sql, sizeof(sql), "SELECT sql FROM sqlite_schema WHERE name = '%s'", sqlite_table_name(table));
+    snprintf(sql, sizeof(sql), "SELECT sql FROM sqlite_schema WHERE name = '%s'", sqlite_table_name(table));
     int code = sqlite_first_row(a->db, sql, &row);
     bool is_expected = code == SQLITE_ROW && strcmp(sqlite_field_at(row, 0).bytes, expected) == 0;
     sqlite3_finalize(row);
@@ -140,7 +141,7 @@ static int check_index(struct auditor *a, enum sqlite_table table)
     char sql[64];
     sqlite3_stmt *row;
     uint64_t sum = 0;
-    (void)snprintf(sql, sizeof(sql), "SELECT seq, key FROM %s ORDER BY key", sqlite_table_name(table));
+    snprintf(sql, sizeof(sql), "SELECT seq, key FROM %s ORDER BY key", sqlite_table_name(table));
     int code = sqlite_first_row(a->db, sql, &row);
     for (; code == SQLITE_ROW; code = sqlite3_step(row)) {
         struct sqlite_field seq = sqlite_field_at(row, COLUMN_SEQ);
@@ -182,7 +183,7 @@ static bool is_total_right(const struct sqlite_audit *a, size_t total)
 static bool is_emptied(const struct sqlite_audit *a)
 {
     static const size_t registry_totals[] = {TABLE_SETTING, TABLE_INSTANCE, TOTAL_DRAINS, TABLE_HOLD};
-    for (size_t i = 0; i < sizeof(registry_totals) / sizeof(registry_totals[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(registry_totals); i++)
         if (a->found[registry_totals[i]].n_rows > 0)
             return false;
     bool has_lost_rows = a->found[TABLE_REGISTRY].n_rows == 0;

@@ -181,11 +181,11 @@ int sqlite_file_open(const char *path, struct sqlite_file **out, struct err *e)
 {
     struct sqlite_file *f = calloc(1, sizeof(*f));
     if (f == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     f->path = strdup(path);
     if (f->path == NULL) {
         free(f);
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     }
     read_boot_id(f);
     f->mark.registry_id = sqlite_new_registry_id();
@@ -234,7 +234,7 @@ void sqlite_file_describe_damage(const struct sqlite_file *f, char out[ERR_TEXT_
 {
     const struct sqlite_database *d = &f->database;
     char kept_path[SQLITE_PATH_MAX];
-    (void)snprintf(kept_path, sizeof(kept_path), "%s" SQLITE_KEPT_SUFFIX, d->path);
+    snprintf(kept_path, sizeof(kept_path), "%s" SQLITE_KEPT_SUFFIX, d->path);
     bool was_found_now = d->audit.verdict != VERDICT_INTACT;
     const char *finding = was_found_now ? d->audit.finding : "found earlier";
     struct err text = {0};

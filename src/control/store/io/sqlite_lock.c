@@ -5,7 +5,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -32,13 +31,13 @@ static int in_use_error(const char *path, int fd, struct err *e)
 static void write_pid(int fd)
 {
     char line[32];
-    (void)snprintf(line, sizeof(line), "%-*ld\n", PID_LINE_LEN - 1, (long)getpid());
+    snprintf(line, sizeof(line), "%-*ld\n", PID_LINE_LEN - 1, (long)getpid());
     (void)!pwrite(fd, line, PID_LINE_LEN, 0);
 }
 
 static void format_path(const char *path, char out[SQLITE_PATH_MAX])
 {
-    (void)snprintf(out, SQLITE_PATH_MAX, "%s.lock", path);
+    snprintf(out, SQLITE_PATH_MAX, "%s.lock", path);
 }
 
 void sqlite_lock_create(const char *path)
@@ -80,8 +79,8 @@ int sqlite_lock_take(const char *path, bool is_read_only, int *fd, struct err *e
 
 static void format_mark(const struct sqlite_commit_mark *mark, char line[MARK_LINE_LEN + 1])
 {
-    (void)snprintf(line, MARK_LINE_LEN + 1, "%016" PRIx64 " %016" PRIx64 " %016" PRIx64 "\n", mark->registry_id,
-                   mark->commit_number, hash_bytes(mark, sizeof(*mark), 0));
+    snprintf(line, MARK_LINE_LEN + 1, "%016" PRIx64 " %016" PRIx64 " %016" PRIx64 "\n", mark->registry_id,
+             mark->commit_number, hash_bytes(mark, sizeof(*mark), 0));
 }
 
 bool sqlite_lock_read_mark(int fd, struct sqlite_commit_mark *out)

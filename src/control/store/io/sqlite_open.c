@@ -4,7 +4,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -12,7 +11,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "control/store/io/sqlite_repair.h"
 #include "control/store/io/sqlite_schema.h"
 
@@ -51,7 +52,7 @@ static int resolve_path(struct sqlite_database *d, const char *path, bool *is_ne
     if (fd < 0 && !sqlite_is_write_denied(errno))
         return sqlite_path_error(path, e);
     if (fd < 0) {
-        (void)snprintf(d->path, sizeof(d->path), "%s", path);
+        CSTR_COPY(d->path, path);
         return 0;
     }
     close(fd); /* Close before SQLite opens the file; a later close would release its POSIX locks. */
@@ -75,10 +76,10 @@ int sqlite_database_check_writable(const char *path, struct err *e)
 {
     static const char *const suffixes[] = {"", "-wal", "-shm", ".lock"};
     char name[SQLITE_PATH_MAX];
-    (void)snprintf(name, sizeof(name), "%s", path);
+    CSTR_COPY(name, path);
     int rc = check_access(dirname(name), e);
-    for (size_t i = 0; i < sizeof(suffixes) / sizeof(suffixes[0]) && rc == 0; i++) {
-        (void)snprintf(name, sizeof(name), "%s%s", path, suffixes[i]);
+    for (size_t i = 0; i < ARRAY_LEN(suffixes) && rc == 0; i++) {
+        snprintf(name, sizeof(name), "%s%s", path, suffixes[i]);
         rc = check_access(name, e);
     }
     return rc;

@@ -98,7 +98,7 @@ static int put_value(struct sqlite_writer *w, enum sqlite_table table, const cha
 static int write_setting(struct sqlite_writer *w, const struct registry_setting *setting)
 {
     char key[2 * SETTING_KEY_MAX];
-    (void)snprintf(key, sizeof(key), "%s/%s", setting_kind_name(setting->kind), setting->key);
+    snprintf(key, sizeof(key), "%s/%s", setting_kind_name(setting->kind), setting->key);
     if (setting->value == NULL)
         return sqlite_writer_delete(w, TABLE_SETTING, key);
     return put_value(w, TABLE_SETTING, key, setting->value, setting->len);

@@ -5,7 +5,6 @@
  * 3. FILE.damaged becomes a second name of the original, and FILE.new is renamed to FILE. */
 #include "control/store/io/sqlite_repair.h"
 
-#include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
 #include <libgen.h>
@@ -14,6 +13,7 @@
 #include <unistd.h>
 
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "control/store/io/sqlite_audit.h"
 #include "control/store/io/sqlite_schema.h"
 #include "control/store/io/sqlite_writer.h"
@@ -126,7 +126,7 @@ static bool log_damaged_row(const struct sqlite_row *row, bool is_intact, void *
     if (is_intact)
         return true;
     char key[128];
-    (void)snprintf(key, sizeof(key), "%.*s", (int)row->fields[COLUMN_KEY].len, row->fields[COLUMN_KEY].bytes);
+    snprintf(key, sizeof(key), "%.*s", (int)row->fields[COLUMN_KEY].len, row->fields[COLUMN_KEY].bytes);
     log_event(LOG_LEVEL_ERROR, "store_row_damaged", "table", sqlite_table_name(row->table), "key", key, NULL);
     (*n_logged)++;
     return *n_logged < LOGGED_ROWS_MAX;
@@ -154,14 +154,13 @@ static int keep_original(const char *path, struct err *e)
 {
     char kept_path[SQLITE_PATH_MAX], earlier_path[SQLITE_PATH_MAX];
     struct stat original, kept;
-    (void)snprintf(kept_path, sizeof(kept_path), "%s" SQLITE_KEPT_SUFFIX, path);
+    snprintf(kept_path, sizeof(kept_path), "%s" SQLITE_KEPT_SUFFIX, path);
     if (stat(path, &original) != 0)
         return sqlite_path_error(path, e);
     if (stat(kept_path, &kept) == 0) {
         if (kept.st_ino == original.st_ino)
             return 0; /* An interrupted repair has done it. */
-        (void)snprintf(earlier_path, sizeof(earlier_path), "%s" SQLITE_KEPT_SUFFIX ".%" PRIu64, path,
-                       (uint64_t)kept.st_ino);
+        snprintf(earlier_path, sizeof(earlier_path), "%s" SQLITE_KEPT_SUFFIX ".%" PRIu64, path, (uint64_t)kept.st_ino);
         if (rename(kept_path, earlier_path) != 0)
             return sqlite_path_error(kept_path, e);
     }
@@ -174,7 +173,7 @@ static int keep_original(const char *path, struct err *e)
 static int sync_directory(const char *path, struct err *e)
 {
     char copy[SQLITE_PATH_MAX];
-    (void)snprintf(copy, sizeof(copy), "%s", path);
+    CSTR_COPY(copy, path);
     const char *dir = dirname(copy);
     int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0)
@@ -189,7 +188,7 @@ static int sync_directory(const char *path, struct err *e)
 static int exchange(const struct repair *r, struct err *e)
 {
     char wal_path[SQLITE_PATH_MAX];
-    (void)snprintf(wal_path, sizeof(wal_path), "%s-wal", r->path);
+    snprintf(wal_path, sizeof(wal_path), "%s-wal", r->path);
     if (access(wal_path, F_OK) == 0)
         return err_set(e, ERR_IO, "cannot repair %s: its WAL is in use by another program, or the disk is full",
                        r->path);
@@ -206,7 +205,7 @@ static int exchange(const struct repair *r, struct err *e)
 int sqlite_repair(const char *path, uint64_t registry_id, struct err *e)
 {
     struct repair r = {.path = path, .registry_id = registry_id};
-    (void)snprintf(r.new_path, sizeof(r.new_path), "%s.new", path);
+    snprintf(r.new_path, sizeof(r.new_path), "%s.new", path);
     int rc = open_original(&r, e);
     if (rc == 0)
         rc = write_new_file(&r, e);

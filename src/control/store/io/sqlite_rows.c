@@ -45,7 +45,7 @@ static const char *number_at(const struct sqlite_row *row, int column, char out[
     if (number >= 0 && number <= UINT16_MAX)
         *decimal_put(out, (uint16_t)number) = '\0'; /* much faster than snprintf */
     else
-        (void)snprintf(out, NUMBER_TEXT_SIZE, "%" PRId64, number);
+        snprintf(out, NUMBER_TEXT_SIZE, "%" PRId64, number);
     return out;
 }
 
@@ -97,7 +97,7 @@ static int read_attributes(struct loader *l, struct spec_input *in, struct err *
     buf_reset(&l->attributes);
     buf_append(&l->attributes, attributes, strlen(attributes) + 1);
     if (l->attributes.failed)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     return spec_text_read(&l->text, (char *)l->attributes.data, in, e);
 }
 

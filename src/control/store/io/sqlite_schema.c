@@ -149,9 +149,8 @@ int sqlite_schema_create(sqlite3 *db, uint64_t registry_id)
 {
     char begin_sql[96];
     struct sqlite_writer writer = {0};
-    (void)snprintf(begin_sql, sizeof(begin_sql),
-                   "BEGIN IMMEDIATE; PRAGMA application_id = %d; PRAGMA user_version = %d", APPLICATION_ID,
-                   SQLITE_SCHEMA_VERSION);
+    snprintf(begin_sql, sizeof(begin_sql), "BEGIN IMMEDIATE; PRAGMA application_id = %d; PRAGMA user_version = %d",
+             APPLICATION_ID, SQLITE_SCHEMA_VERSION);
     int code = sqlite3_exec(db, begin_sql, NULL, NULL, NULL);
     for (enum sqlite_table table = 0; table < N_TABLES && code == SQLITE_OK; table++)
         code = create_table(db, table);
@@ -213,6 +212,6 @@ bool sqlite_has_wal(const char *path)
 {
     char wal_path[SQLITE_PATH_MAX];
     struct stat st;
-    (void)snprintf(wal_path, sizeof(wal_path), "%s-wal", path);
+    snprintf(wal_path, sizeof(wal_path), "%s-wal", path);
     return stat(wal_path, &st) == 0 && st.st_size > 0;
 }

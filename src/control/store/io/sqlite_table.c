@@ -243,7 +243,7 @@ static int scan_all(struct scan *s)
 static int prepare_scan(sqlite3 *db, const char *columns, enum sqlite_table table, sqlite3_stmt **out)
 {
     char sql[96];
-    (void)snprintf(sql, sizeof(sql), "SELECT %s FROM %s WHERE rowid >= ? ORDER BY rowid", columns, tables[table].name);
+    snprintf(sql, sizeof(sql), "SELECT %s FROM %s WHERE rowid >= ? ORDER BY rowid", columns, tables[table].name);
     return sqlite3_prepare_v2(db, sql, -1, out, NULL);
 }
 

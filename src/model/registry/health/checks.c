@@ -43,7 +43,7 @@ void checks_clear(struct instance_checks *checks)
     if (checks == NULL)
         return;
     for (size_t i = 0; i < checks->n; i++)
-        free(checks->states[i].output.text);
+        free(checks->states[i].output);
     checks->n = 0;
     checks->n_suppressions = 0;
     checks->flap_ms = checks->suppressed_until_ms = 0;

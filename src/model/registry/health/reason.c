@@ -24,18 +24,17 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
     int worst = find_worst(checks);
     out[0] = '\0';
     if (checks != NULL && checks->is_overdue) {
-        (void)snprintf(out, CHECKS_REASON_MAX, "no renewal for %us", checks->renew_timeout_ms / 1000);
+        snprintf(out, CHECKS_REASON_MAX, "no renewal for %us", checks->renew_timeout_ms / 1000);
         return out;
     }
     if (worst < 0)
         return out;
     check_label(&checks->specs[worst], label);
-    const struct check_output *output = &checks->states[worst].output;
-    check_output_public(output->text, output->public_len, text);
+    check_output_public(checks->states[worst].output, checks->states[worst].public_len, text);
     if (text[0] != '\0')
-        (void)snprintf(out, CHECKS_REASON_MAX, "%.80s: %.70s", label, text);
+        snprintf(out, CHECKS_REASON_MAX, "%.80s: %.70s", label, text);
     else
-        (void)snprintf(out, CHECKS_REASON_MAX, "%.80s", label);
+        snprintf(out, CHECKS_REASON_MAX, "%.80s", label);
     for (char *c = out; *c != '\0'; c++)
         if (iscntrl((unsigned char)*c))
             *c = ' ';

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
 #include "model/registry/entry.h"
 #include "model/registry/health/check_tags.h"
 #include "model/registry/write/op.h"
@@ -28,14 +29,6 @@ struct check_result instance_probe_result(const struct instance *i, const struct
     return result;
 }
 
-/* An empty output is stored as NULL. */
-static bool is_same_output(const char *a, const char *b)
-{
-    if (a == NULL || b == NULL)
-        return a == b;
-    return strcmp(a, b) == 0;
-}
-
 /* Applies a result to check `i`, which takes ownership of `output`. A new status or output counts in the service's
  * check_changes. */
 static void apply_result(struct entry *e, size_t i, const struct check_result *result, struct check_output output,
@@ -43,11 +36,12 @@ static void apply_result(struct entry *e, size_t i, const struct check_result *r
 {
     struct check_state *c = &e->pub.checks->states[i];
     bool has_new_status = check_step(c, &e->pub.checks->specs[i], result, now_ms);
-    bool has_new_output = !is_same_output(c->output.text, output.text);
+    bool has_new_output = !cstr_equal(c->output, output.text);
     if (has_new_status || has_new_output)
         e->pub.service->check_changes++;
-    free(c->output.text);
-    c->output = output;
+    free(c->output);
+    c->output = output.text;
+    c->public_len = output.public_len;
 }
 
 struct entry *probe_find_entry(const struct registry *r, const struct event *ev)

@@ -14,6 +14,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "base/writer.h"
 
@@ -222,7 +223,7 @@ static int split_value(char *text, struct override_request *q, const char **toke
 static int parse_with_key(const char *key, const struct override_request *q, struct override *out, struct err *e)
 {
     char target[SETTING_KEY_MAX + 1];
-    snprintf(target, sizeof(target), "%s", key);
+    CSTR_COPY(target, key);
     char *name = cut(target, '/');
     if (name == NULL)
         return err_set(e, ERR_FORMAT, "invalid key");

@@ -1,13 +1,12 @@
 /* Turns a client's request into the write of a setting, after checking its target and the limits. */
 #include "model/registry/override/apply.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "base/fair.h"
 #include "base/must.h"
+#include "base/text/cstr.h"
 #include "model/registry/emit.h"
-#include "model/registry/quota/enforce.h"
 #include "model/registry/write/commit.h"
 
 /* ── the handler for SETTING_OVERRIDE ── */
@@ -119,7 +118,7 @@ static void charge_token(const struct event *ev, struct override *o)
 {
     if (o->target == OVERRIDE_HOST || ev->u.override.is_forced)
         return;
-    snprintf(o->token, sizeof(o->token), "%s", actor_token(ev->actor));
+    CSTR_COPY(o->token, actor_token(ev->actor));
 }
 
 /* Validates the request, and builds the setting to write. It points into `buffers`. */

@@ -14,7 +14,6 @@
  * A failed write changes nothing. So does a step that runs out of memory, except that a queued request then fails. */
 #include "model/registry/setting/write.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 

@@ -189,7 +189,7 @@ static void begin_checks(const struct entry *e, struct instance_checks *checks, 
     for (size_t i = 0; i < checks->n; i++) {
         struct check_state *previous = inherit_check(e, checks->owner, i, now_ms, &checks->states[i]);
         if (previous != NULL)
-            previous->output.text = NULL; /* The new state now owns the string. */
+            previous->output = NULL; /* The new state now owns the string. */
     }
 }
 

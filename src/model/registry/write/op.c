@@ -2,7 +2,6 @@
 #include "model/registry/write/op.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/hash.h"
 #include "base/must.h"

@@ -10,6 +10,7 @@
 
 #include <stdlib.h>
 
+#include "base/array.h"
 #include "base/minmax.h"
 
 #define ADDRESS_BITS    128
@@ -52,7 +53,7 @@ static uint8_t kind_of_v6(struct balance_address a)
         {{0, 0xffffULL << 32}, 96}, /* IPv4-mapped */
         {{0, 0}, 96},               /* IPv4-compatible */
     };
-    for (size_t kind = KIND_LOOPBACK; kind < sizeof(rows) / sizeof(rows[0]); kind++)
+    for (size_t kind = KIND_LOOPBACK; kind < ARRAY_LEN(rows); kind++)
         if (common_bits(a, rows[kind].prefix) >= rows[kind].bits)
             return (uint8_t)kind;
     return KIND_GLOBAL;

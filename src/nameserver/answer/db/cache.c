@@ -72,8 +72,7 @@ static void evict(struct template_cache *c, struct cached_template *t)
     if (t == NULL)
         return;
     t->entry->cached = NULL;
-    list_remove(&t->link);
-    list_push(&c->unused, &t->link);
+    list_move(&c->unused, &t->link);
     counter_add(&c->n, (uint64_t)-1);
     counter_add(&c->bytes, -(uint64_t)t->size);
 }
@@ -113,8 +112,7 @@ static void make_room(struct template_cache *c, size_t size, unsigned n_checks, 
         }
         t->is_used = false;
         t->checked_ms = now_ms;
-        list_remove(&t->link);
-        list_push(&c->templates, &t->link);
+        list_move(&c->templates, &t->link);
     }
 }
 

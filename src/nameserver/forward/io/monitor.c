@@ -2,8 +2,6 @@
  * that a forwarding loop counts if any worker has detected it. */
 #include "config.h" /* _GNU_SOURCE */
 
-#include <string.h>
-
 #include "base/counter.h"
 #include "base/log.h"
 #include "dns/proto.h"

@@ -8,6 +8,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "nameserver/forward/io/transport.h"
 #include "platform/net/hostnet/kernel.h"
 
@@ -22,7 +23,7 @@ static bool is_private(const struct hostnet_ip *ip)
     } networks[] = {
         {{4, {10}}, 8}, {{4, {172, 16}}, 12}, {{4, {192, 168}}, 16}, {{4, {100, 64}}, 10}, {{16, {0xfc}}, 7},
     };
-    for (size_t i = 0; i < sizeof(networks) / sizeof(networks[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(networks); i++)
         if (hostnet_ip_shares_prefix(ip, &networks[i].ip, networks[i].prefix_len))
             return true;
     return false;

@@ -18,6 +18,7 @@
 #include <sys/random.h>
 #include <unistd.h>
 
+#include "base/io/timer.h"
 #include "nameserver/answer/db/snapshot.h"
 #include "base/hash.h"
 #include "base/io/clock.h"
@@ -84,8 +85,7 @@ static void arm_timer(struct forwarder *f)
     uint64_t now_ms = clock_mono_ms();
     uint64_t delay_ms = MAX(next_ms, now_ms) - now_ms;
     ev_now_update(f->loop);
-    ev_timer_set(&f->timer, (double)delay_ms / 1e3, 0);
-    ev_timer_start(f->loop, &f->timer);
+    timer_restart(f->loop, &f->timer, (double)delay_ms / 1e3);
 }
 
 static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
@@ -449,8 +449,7 @@ void forwarder_client_init(struct forwarder *f, struct forwarder_client *c, cons
 
 void forwarder_client_cancel(struct forwarder *f, struct forwarder_client *c)
 {
-    while (!list_is_empty(&c->waiting)) {
-        struct waiter *w = CONTAINER_OF(c->waiting.next, struct waiter, link);
+    LIST_WHILE_FIRST (struct waiter, w, &c->waiting, link) {
         list_remove(&w->link);
         forward_cancel(f->state, (uint32_t)(w - f->waiters));
     }

@@ -5,12 +5,12 @@
 
 #include <libgen.h>
 #include <limits.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/inotify.h>
 #include <unistd.h>
 
 #include "base/list.h"
+#include "base/text/cstr.h"
 
 /* IN_MODIFY is left out, so that a file is not read while it is half written. */
 #define EVENTS (IN_CLOSE_WRITE | IN_CREATE | IN_DELETE | IN_MOVED_FROM | IN_MOVED_TO)
@@ -27,7 +27,7 @@ static void on_events(struct ev_loop *loop, struct ev_io *io, int events)
 static void watch_directory_of(int fd, const char *path)
 {
     char copy[PATH_MAX];
-    snprintf(copy, sizeof(copy), "%s", path);
+    CSTR_COPY(copy, path);
     (void)inotify_add_watch(fd, dirname(copy), EVENTS);
 }
 

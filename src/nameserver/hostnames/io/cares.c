@@ -18,9 +18,9 @@
 #include <string.h>
 
 #include "base/io/clock.h"
+#include "base/io/timer.h"
 #include "base/log.h"
 #include "base/minmax.h"
-#include "dns/wire.h"
 #include "nameserver/hostnames/response.h"
 
 #define TIMEOUT_MS  2000 /* Timeout of the first attempt; c-ares doubles it for a retry. */
@@ -100,8 +100,7 @@ static void on_response(void *arg, int status, int timeouts, unsigned char *pack
     lookup->n_pending--;
     if (lookup->n_pending > 0)
         return;
-    list_remove(&lookup->link);
-    list_push(&lookup->owner->completed, &lookup->link);
+    list_move(&lookup->owner->completed, &lookup->link);
 }
 
 static void on_io(struct ev_loop *loop, ev_io *io, int events);
@@ -299,8 +298,7 @@ static void log_transition(const struct resolver *r, const char *name, const cha
  * closed is queued again. */
 static void deliver_results(struct resolver *r)
 {
-    while (!list_is_empty(&r->completed)) {
-        struct lookup *lookup = CONTAINER_OF(r->completed.next, struct lookup, link);
+    LIST_WHILE_FIRST (struct lookup, lookup, &r->completed, link) {
         struct host_answer a;
         char name[HOST_NAME_LEN_MAX + 2];
         list_remove(&lookup->link);
@@ -454,9 +452,7 @@ static void on_prepare(struct ev_loop *loop, ev_prepare *prepare, int events)
     size_t n = host_cache_due(r->hosts, clock_mono_ms(), due, BATCH);
     for (size_t i = 0; i < n; i++)
         start_lookup(r, due[i]);
-    ev_timer_stop(loop, &r->timer);
-    ev_timer_set(&r->timer, sleep_s(r), 0.);
-    ev_timer_start(loop, &r->timer);
+    timer_restart(loop, &r->timer, sleep_s(r));
 }
 
 /* ── lifecycle ── */

@@ -12,7 +12,7 @@
 
 static int no_memory(struct err *e)
 {
-    return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+    return err_set_code(e, ERR_NOMEM);
 }
 
 /* Adds a copy of a name, which is relative to its domain, to those that services cannot have. */

@@ -21,6 +21,7 @@
 #include "base/buf.h"
 #include "base/io/clock.h"
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "platform/sys/thread.h"
 
 #define CONTENT_TYPE "protobuf:dnstap.Dnstap"
@@ -71,7 +72,7 @@ static const char *target_error(const char *target)
     if (exists && !S_ISREG(st.st_mode))
         return "not a regular file; use unix:/PATH for a socket";
     char copy[PATH_MAX];
-    snprintf(copy, sizeof(copy), "%s", path);
+    CSTR_COPY(copy, path);
     if (access(dirname(copy), W_OK | X_OK) != 0)
         return "the directory does not exist or is not writable";
     return NULL;
@@ -302,8 +303,8 @@ int dnstap_start(const char *target, const char *identity, struct dnstap **out, 
     struct dnstap *d = calloc(1, sizeof(*d));
     if (d == NULL)
         return ERR_NOMEM;
-    snprintf(d->target, sizeof(d->target), "%s", target);
-    snprintf(d->identity, sizeof(d->identity), "%s", identity);
+    CSTR_COPY(d->target, target);
+    CSTR_COPY(d->identity, identity);
     d->ring = query_ring_new();
     int rc = ENOMEM;
     if (d->ring != NULL)

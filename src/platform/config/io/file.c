@@ -27,7 +27,7 @@ static int files_add(struct files *f, const char *path, struct err *e)
 {
     char *label = strdup(path);
     if (label == NULL)
-        return err_set(e, ERR_NOMEM, "out of memory");
+        return err_set_code(e, ERR_NOMEM);
     f->paths[f->n] = label;
     struct buf *text = &f->texts[f->n];
     buf_init(text, CONFIG_FILE_MAX);

@@ -12,6 +12,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
+
 #define WATCH_TIMEOUT_MS 5000 /* Timeout for etcd to confirm a new watch. */
 #define ALARM_TIMEOUT_MS 2000
 #define DENIED           "permission denied"
@@ -265,7 +267,7 @@ static void on_watch_cancelled(const struct etcd_caller *k, const struct etcd_wa
         return;
     }
     if (update->reason[0] != '\0')
-        snprintf(reason, sizeof(reason), "%s", update->reason);
+        CSTR_COPY(reason, update->reason);
     end_watch(k, is_denied ? ERR_NOAUTH : ERR_UNAVAILABLE, reason);
 }
 

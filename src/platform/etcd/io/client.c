@@ -17,6 +17,7 @@
 
 #include "base/backoff.h"
 #include "base/io/clock.h"
+#include "base/io/timer.h"
 #include "base/log.h"
 #include "base/minmax.h"
 #include "base/text/host_port.h"
@@ -36,9 +37,7 @@ void etcd_client_schedule(struct etcd_client *c, uint32_t within_ms)
     double within_s = within_ms / 1e3;
     if (ev_is_active(&c->dispatch) && ev_timer_remaining(c->loop, &c->dispatch) <= within_s)
         return;
-    ev_timer_stop(c->loop, &c->dispatch);
-    ev_timer_set(&c->dispatch, within_s, 0.);
-    ev_timer_start(c->loop, &c->dispatch);
+    timer_restart(c->loop, &c->dispatch, within_s);
 }
 
 /* Makes `p` the member that serves all calls, and logs this. */
@@ -211,7 +210,7 @@ static int create_endpoints(struct etcd_client *c, const struct etcd_client_opti
 {
     c->endpoints = calloc(o->n_endpoints, sizeof(*c->endpoints));
     if (c->endpoints == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     c->n_endpoints = o->n_endpoints;
     for (size_t i = 0; i < o->n_endpoints; i++) {
         c->endpoints[i].client = c;
@@ -250,7 +249,7 @@ static int apply_options(struct etcd_client *c, const struct etcd_client_options
     if (has_user != has_password)
         return err_set(e, ERR_BADARG, "etcd authentication requires both a user and a password");
     if (copy_strings(c, o) != 0)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     if (o->tls != NULL) {
         int rc = tls_new(o->tls, &c->tls, e);
         if (rc != 0)
@@ -279,7 +278,7 @@ int etcd_client_new(const struct etcd_client_options *o, struct etcd **out, stru
 {
     struct etcd_client *c = calloc(1, sizeof(*c));
     if (c == NULL)
-        return err_set(e, ERR_NOMEM, "%s", err_string(ERR_NOMEM));
+        return err_set_code(e, ERR_NOMEM);
     c->etcd.vtable = &etcd_client_vtable;
     c->loop = o->loop;
     c->rng.state = o->seed;

@@ -15,6 +15,7 @@
 
 #include "base/io/clock.h"
 #include "base/must.h"
+#include "base/text/cstr.h"
 
 #define LOGINS_MAX 2 /* Maximum number of times that one call is retried with a new token. */
 
@@ -56,15 +57,14 @@ static void fail(struct etcd_rpc *r, int code, const char *reason)
     if (r->endpoint != NULL)
         snprintf(text, sizeof(text), "%.100s: %s", r->endpoint->text, reason);
     else
-        snprintf(text, sizeof(text), "%s", reason);
+        CSTR_COPY(text, reason);
     finish(r, code, text, (struct etcd_bytes){0});
 }
 
 /* Moves the call from its current list to the end of those that wait to be sent. */
 static void move_to_waiting(struct etcd_rpc *r)
 {
-    list_remove(&r->link);
-    list_push(&r->caller.client->waiting, &r->link);
+    list_move(&r->caller.client->waiting, &r->link);
 }
 
 /* ── completion ── */
@@ -206,8 +206,7 @@ static void send_rpc(struct etcd_rpc *r, struct etcd_endpoint *p)
         return;
     r->endpoint = p;
     r->token_serial = c->token_serial;
-    list_remove(&r->link);
-    list_push(&c->sent, &r->link);
+    list_move(&c->sent, &r->link);
 }
 
 /* The calls pass through a temporary list one by one, because a callback may start or cancel others. */
@@ -216,8 +215,7 @@ void etcd_rpc_send_waiting(struct etcd_client *c)
     struct list all;
     list_init(&all);
     list_splice(&all, &c->waiting);
-    while (!list_is_empty(&all)) {
-        struct etcd_rpc *r = CONTAINER_OF(all.next, struct etcd_rpc, link);
+    LIST_WHILE_FIRST (struct etcd_rpc, r, &all, link) {
         move_to_waiting(r);
         struct etcd_endpoint *p = ready_endpoint(r);
         if (p != NULL)
@@ -288,10 +286,8 @@ void etcd_rpc_fail_over(struct etcd_endpoint *p, const char *reason)
     struct list all;
     list_init(&all);
     list_splice(&all, &c->sent);
-    while (!list_is_empty(&all)) {
-        struct etcd_rpc *r = CONTAINER_OF(all.next, struct etcd_rpc, link);
-        list_remove(&r->link);
-        list_push(&c->sent, &r->link);
+    LIST_WHILE_FIRST (struct etcd_rpc, r, &all, link) {
+        list_move(&c->sent, &r->link);
         if (r->endpoint != p || r->is_pinned || !r->caller.method->is_idempotent)
             continue;
         grpc_cancel(r->call);
@@ -308,8 +304,7 @@ void etcd_rpc_fail_waiting(struct etcd_client *c, const struct etcd_endpoint *p,
     struct list all;
     list_init(&all);
     list_splice(&all, &c->waiting);
-    while (!list_is_empty(&all)) {
-        struct etcd_rpc *r = CONTAINER_OF(all.next, struct etcd_rpc, link);
+    LIST_WHILE_FIRST (struct etcd_rpc, r, &all, link) {
         move_to_waiting(r);
         if (p == NULL || (r->is_pinned && r->endpoint == p))
             fail(r, code, reason);
@@ -319,8 +314,7 @@ void etcd_rpc_fail_waiting(struct etcd_client *c, const struct etcd_endpoint *p,
 void etcd_rpc_free_all(struct etcd_client *c)
 {
     list_splice(&c->sent, &c->waiting);
-    while (!list_is_empty(&c->sent)) {
-        struct etcd_rpc *r = CONTAINER_OF(c->sent.next, struct etcd_rpc, link);
+    LIST_WHILE_FIRST (struct etcd_rpc, r, &c->sent, link) {
         if (r->caller.method->on_message != NULL)
             free(r->caller.arg); /* A stream owns its struct etcd_watcher. */
         rpc_free(r);

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
 #include "platform/net/hostnet/choice.h"
 
 static const char *const basis_texts[] = {
@@ -48,7 +49,7 @@ bool default_address_update(struct default_address *a, const struct hostnet *h, 
     a->is_configured = o->services_address != NULL || o->node.len != 0;
     a->is_ambiguous = false;
     if (o->services_address != NULL) {
-        snprintf(a->text, sizeof(a->text), "%s", o->services_address);
+        CSTR_COPY(a->text, o->services_address);
         strcpy(a->reason, "set by [registry] services_address");
     } else if (o->node.len != 0) {
         hostnet_ip_text(&o->node, a->text);

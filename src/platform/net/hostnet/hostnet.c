@@ -63,7 +63,7 @@ bool hostnet_ip_is_routable(const struct hostnet_ip *ip)
         struct hostnet_ip network;
         unsigned prefix_len;
     } local[] = {{{4, {127}}, 8}, {{4, {169, 254}}, 16}, {{16, {[15] = 1}}, 128}, {{16, {0xfe, 0x80}}, 10}};
-    for (size_t i = 0; i < sizeof(local) / sizeof(local[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(local); i++)
         if (hostnet_ip_shares_prefix(ip, &local[i].network, local[i].prefix_len))
             return false;
     return ip->len != 0;

@@ -11,6 +11,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/io/timer.h"
 #include "base/log.h"
 #include "platform/net/hostnet/kernel.h"
 
@@ -43,9 +44,7 @@ static void schedule_read(struct hostnet_monitor *m, double delay_s)
 {
     if (ev_is_active(&m->timer) && ev_timer_remaining(m->deps.loop, &m->timer) <= delay_s)
         return;
-    ev_timer_stop(m->deps.loop, &m->timer);
-    ev_timer_set(&m->timer, delay_s, 0.);
-    ev_timer_start(m->deps.loop, &m->timer);
+    timer_restart(m->deps.loop, &m->timer, delay_s);
 }
 
 static void handle_failure(struct hostnet_monitor *m, int rc)

@@ -11,6 +11,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/array.h"
+
 #define DATAGRAM_MAX    32768 /* The kernel puts at most this many bytes into one part of a dump. */
 #define EVENTS_PER_CALL 256
 /* A VPN covers the Internet with two /1 routes, or with a list of short prefixes that omits the private networks. */
@@ -96,7 +98,7 @@ static void copy_text(struct netlink_span value, char *out, size_t size)
 {
     out[0] = '\0';
     if (value.len > 0)
-        (void)snprintf(out, size, "%.*s", (int)value.len, (const char *)value.data);
+        snprintf(out, size, "%.*s", (int)value.len, (const char *)value.data);
 }
 
 static bool is_ip_family(unsigned family)
@@ -332,7 +334,7 @@ int hostnet_events_open(void)
     static const unsigned groups[] = {RTNLGRP_LINK,       RTNLGRP_IPV4_IFADDR, RTNLGRP_IPV6_IFADDR, RTNLGRP_IPV4_ROUTE,
                                       RTNLGRP_IPV6_ROUTE, RTNLGRP_IPV4_RULE,   RTNLGRP_IPV6_RULE};
     struct sockaddr_nl address = {.nl_family = AF_NETLINK};
-    for (size_t i = 0; i < sizeof(groups) / sizeof(groups[0]); i++)
+    for (size_t i = 0; i < ARRAY_LEN(groups); i++)
         address.nl_groups |= 1u << (groups[i] - 1);
     int fd = open_socket();
     if (fd < 0)

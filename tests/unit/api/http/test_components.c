@@ -14,9 +14,8 @@
 #include "api/http/manual.h"
 #include "api/http/target.h"
 #include "api/http/waiters.h"
+#include "base/array.h"
 #include "tests/lib/c/source_file.h"
-
-#define COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
 /* ── request targets ── */
 
@@ -59,7 +58,7 @@ static void only_last_argument_may_contain_slashes(void **state)
 static void invalid_targets_are_rejected(void **state)
 {
     static const char *const bad[] = {"", "x", "*", "/x?a=%", "/x?a=%0", "/x?%zz", "/x?a=%00"};
-    for (size_t i = 0; i < COUNT(bad); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         char text[32];
         struct http_target t;
         snprintf(text, sizeof(text), "%s", bad[i]);
@@ -134,13 +133,13 @@ static void filters_are_parsed_and_evaluated(void **state)
                                           "Node.Meta[\"a\" == b",
                                           "Node.ID not == b"};
     struct err e;
-    for (size_t i = 0; i < COUNT(matching); i++)
+    for (size_t i = 0; i < ARRAY_LEN(matching); i++)
         if (http_filter_check(matching[i], http_health_selectors, &e) != 0 || !matches(matching[i], element))
             fail_msg("%s", matching[i]);
-    for (size_t i = 0; i < COUNT(non_matching); i++)
+    for (size_t i = 0; i < ARRAY_LEN(non_matching); i++)
         if (http_filter_check(non_matching[i], http_health_selectors, &e) != 0 || matches(non_matching[i], element))
             fail_msg("%s", non_matching[i]);
-    for (size_t i = 0; i < COUNT(invalid); i++)
+    for (size_t i = 0; i < ARRAY_LEN(invalid); i++)
         if (http_filter_check(invalid[i], http_health_selectors, &e) != ERR_BADARG)
             fail_msg("%s", invalid[i]);
 }
@@ -165,7 +164,7 @@ static void regular_expressions_are_bounded(void **state)
                                             "a{99999999999999999999}"};
     char text[4096] = "";
     struct regex re;
-    for (size_t i = 0; i < COUNT(too_large); i++)
+    for (size_t i = 0; i < ARRAY_LEN(too_large); i++)
         assert_false(regex_compile(&re, too_large[i]));
     assert_false(regex_compile(&re, memset(text, '(', sizeof(text) - 1)));
     assert_true(regex_compile(&re, "^((a*)*|a+)*b")); /* A backtracking matcher would never finish. */
@@ -209,7 +208,7 @@ static void change_wakes_only_matching_waiters(void **state)
     const struct http_wait waits[] = {
         {TOPIC_SERVICE, "web", 5000}, {TOPIC_SERVICE, "api", 2000}, {TOPIC_CATALOG, "", 9000}, {TOPIC_ALL, "", 9000}};
     assert_int_equal(http_waiters_init(&w, 1, 1000), 0);
-    for (size_t i = 0; i < COUNT(each); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(each); i++) {
         http_waiter_init(each[i]);
         assert_int_equal(http_waiters_add(&w, each[i], &waits[i]), 0);
     }

@@ -7,9 +7,8 @@
 
 #include <cmocka.h>
 
+#include "base/array.h"
 #include "model/access/access.h"
-
-#define COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
 #define ADMIN  "rootroot"
 #define APP    "appappapp"
@@ -45,9 +44,9 @@ static void each_kind_of_client_has_its_rights(void **state)
         {"readread", "nyyyynn"}, {APP, "nyyyyyn"},          {ADMIN, "nyyyyyy"},
     };
     struct access_tokens *t = build(TOKENS "r readread read=web\no otherother write=db", NULL, NULL);
-    for (size_t i = 0; i < COUNT(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct access_client c = login(t, rows[i].secret);
-        for (size_t k = 0; k < COUNT(rights); k++)
+        for (size_t k = 0; k < ARRAY_LEN(rights); k++)
             if (access_allows(&c, rights[k], "web") != (rows[i].allowed[k] == 'y'))
                 fail_msg("row %zu, right %d", i, rights[k]);
     }
@@ -73,7 +72,7 @@ static void only_a_valid_secret_authenticates(void **state)
         {APP, "app", true, true},         {"p", PASSWORD_NAME, true, true},
     };
     struct access_tokens *t = build(TOKENS, "p", "read=web");
-    for (size_t i = 0; i < COUNT(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct access_client c = login(t, rows[i].secret);
         assert_string_equal(access_name(&c), rows[i].name);
         assert_int_equal(access_is_authenticated(&c), rows[i].is_authenticated);
@@ -85,7 +84,7 @@ static void only_a_valid_secret_authenticates(void **state)
 static void password_is_an_admin_token_that_takes_precedence(void **state)
 {
     const char *const files[] = {NULL, TOKENS};
-    for (size_t i = 0; i < COUNT(files); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(files); i++) {
         struct access_tokens *t = build(files[i], APP, NULL);
         struct access_client c = login(t, APP);
         assert_true(access_allows(&c, RIGHT_ADMIN, NULL));
@@ -102,7 +101,7 @@ static void anonymous_rights_apply_to_both_interfaces_with_or_without_a_password
         const char *password;
         bool is_http;
     } rows[] = {{NULL, false}, {NULL, true}, {"secret", false}, {"secret", true}};
-    for (size_t i = 0; i < COUNT(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct access_tokens *t = build(TOKENS, rows[i].password, "read=*");
         struct access_client c = {.is_http = rows[i].is_http};
         access_login(&c, t, NULL);
@@ -120,7 +119,7 @@ static void secrets_must_match_in_every_byte(void **state)
     assert_true(access_secret_equals("abc", "abc"));
     assert_true(access_secret_equals("", ""));
     assert_false(access_secret_equals("", "a"));
-    for (size_t i = 0; i < COUNT(wrong); i++)
+    for (size_t i = 0; i < ARRAY_LEN(wrong); i++)
         assert_false(access_secret_equals("abc", wrong[i]));
 }
 
@@ -166,7 +165,7 @@ static void reload_reports_whether_the_rights_are_unchanged(void **state)
         /* The secret was invalid, and is not remembered. */
         {"ops " ADMIN " admin", "app " APP " admin", false, "anonymous", "read=a"},
     };
-    for (size_t i = 0; i < COUNT(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct access_tokens *before = build(rows[i].before, NULL, NULL);
         struct access_tokens *after = build(rows[i].after, NULL, rows[i].anonymous);
         struct access_client c = login(before, APP);
@@ -218,7 +217,7 @@ static void requested_author_can_only_lower_the_privilege(void **state)
         {NULL, false, "local:", "local:"},
     };
     struct access_tokens *t = build(TOKENS, NULL, NULL);
-    for (size_t i = 0; i < COUNT(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         char buffer[AUTHOR_SIZE];
         struct access_client c = {.is_local = rows[i].is_local};
         access_login(&c, rows[i].secret != NULL ? t : NULL, rows[i].secret);
@@ -241,7 +240,7 @@ static void instance_belongs_to_its_token_name_or_to_all_admins(void **state)
     struct access_tokens *t = build(TOKENS, NULL, NULL);
     struct access_client app = login(t, APP);
     struct access_client ops = login(t, ADMIN);
-    for (size_t i = 0; i < COUNT(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         const struct spec_input in = {.address = "10.0.0.1", .port = "80", .author = rows[i].author};
         struct instance_spec *spec;
         assert_int_equal(spec_new(&in, &spec_default_limits, &spec, NULL), 0);

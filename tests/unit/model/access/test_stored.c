@@ -7,14 +7,14 @@
 
 #include <cmocka.h>
 
+#include "base/array.h"
 #include "model/access/access.h"
 #include "model/registry/setting/value.h"
 #include "tests/lib/c/heap.h"
 #include "tests/lib/c/registry_fixture.h"
 
-#define COUNT(a) (sizeof(a) / sizeof((a)[0]))
-#define HASH     "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
-#define PENDING  1 /* not an error code */
+#define HASH    "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
+#define PENDING 1 /* not an error code */
 
 static struct registry_fixture f;
 static struct effects effects;
@@ -116,14 +116,14 @@ static void values_are_decoded_and_encoded(void **state)
                                           "1000000000000000000 " HASH " revoked"};
     struct stored_token t;
     char value[TOKEN_VALUE_MAX];
-    for (size_t i = 0; i < COUNT(valid); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(valid); i++) {
         const struct registry_setting s = setting_of("a", valid[i]);
         assert_int_equal(token_decode(&s, &t, NULL), 0);
         assert_int_equal(token_encode(&t, value).len, s.len);
         assert_string_equal(value, valid[i]);
         assert_int_equal(setting_version(&s), t.time_us);
     }
-    for (size_t i = 0; i < COUNT(invalid); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(invalid); i++) {
         const struct registry_setting s = setting_of("a", invalid[i]);
         assert_int_equal(token_decode(&s, &t, NULL), ERR_FORMAT);
     }

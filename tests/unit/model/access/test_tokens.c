@@ -8,10 +8,9 @@
 
 #include <cmocka.h>
 
+#include "base/array.h"
 #include "model/access/access.h"
 #include "tests/lib/c/heap.h"
-
-#define COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
 static int parse(const char *text, struct access_tokens **out, struct err *e)
 {
@@ -50,7 +49,7 @@ static void tokens_grant_their_rights(void **state)
                                "ops rootroot admin";
     const struct access_sources from = {.path = "f", .text = file, .len = strlen(file), .anonymous = "read=web"};
     assert_int_equal(access_tokens_new(&from, &t, NULL), 0);
-    for (size_t i = 0; i < COUNT(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         access_login(&c, t, rows[i].secret);
         if (access_allows(&c, rows[i].right, rows[i].service) != rows[i].is_allowed)
             fail_msg("row %zu", i);
@@ -84,7 +83,7 @@ static void errors_name_the_line_but_no_secret(void **state)
         {"a 12345678 read=* # x\nb abcdefgh admin\nc abcdefgh admin", "f:3: duplicate token, already used by: \"b\""},
         {"# nothing\n", "f: the token file contains no tokens"},
     };
-    for (size_t i = 0; i < COUNT(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct access_tokens *t;
         struct err e = {.text = ""};
         assert_int_equal(parse(rows[i].text, &t, &e), ERR_BADARG);
@@ -121,7 +120,7 @@ static void names_secrets_and_patterns_have_a_maximum_length(void **state)
         {"a 12345678 read=", "", SERVICE_NAME_MAX},
         {"a 12345678 read=", "*", SERVICE_NAME_MAX},
     };
-    for (size_t i = 0; i < COUNT(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         char line[400];
         struct access_tokens *t;
         snprintf(line, sizeof(line), "%s%s%s", rows[i].before, letters(rows[i].max), rows[i].after);
@@ -158,7 +157,7 @@ static void errors_in_any_source_are_reported_despite_valid_others(void **state)
         {{"f", "# none", 6, "secret", "read=*"}, "f: the token file contains no tokens"},
         {{"f", "a 12345678 admin\0#", 18, "secret", NULL}, "f: the token file contains a NUL byte"},
     };
-    for (size_t i = 0; i < COUNT(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct access_tokens *t;
         struct err e = {.text = ""};
         assert_int_equal(access_tokens_new(&rows[i].from, &t, &e), ERR_BADARG);

@@ -8,9 +8,8 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/array.h"
 #include "tests/lib/c/heap.h"
-
-#define COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
 /* In `results`, p, w and c are passing, warning and critical probe results. Upper case marks a client's report, which
  * applies immediately. `statuses` has the expected status after each result. */
@@ -36,7 +35,7 @@ static void test_rise_and_fall(void **state)
         {{.rise = 2, .fall = 3, .warn_after = 1, .is_consul = true}, "pcpp", "pwwp"},
     };
     static const char letters[] = "?pwc";
-    for (size_t i = 0; i < COUNT(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct check_state c = {0};
         struct check_spec spec = rows[i].spec;
         for (size_t n = 0; rows[i].results[n] != '\0'; n++) {

@@ -9,9 +9,8 @@
 
 #include <cmocka.h>
 
+#include "base/array.h"
 #include "model/spec/spec_text.h"
-
-#define COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
 static const struct {
     const char *author, *token;
@@ -32,7 +31,7 @@ static struct instance_spec *build(struct spec_input in)
 
 static void privilege_follows_the_author_and_is_least_without_one(void **state)
 {
-    for (size_t i = 0; i < COUNT(authors); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(authors); i++) {
         struct instance_spec *spec = build((struct spec_input){.author = authors[i].author});
         assert_int_equal(author_reach(spec_author(spec)), authors[i].reach);
         if (authors[i].token == NULL)
@@ -47,7 +46,7 @@ static void malformed_authors_are_rejected(void **state)
 {
     static const char *const invalid[] = {"", "Admin", "admin:ops", "local:", "remote:", "local", "local:a\nb"};
     char longest[AUTHOR_SIZE + 1] = "local:";
-    for (size_t i = 0; i < COUNT(invalid); i++)
+    for (size_t i = 0; i < ARRAY_LEN(invalid); i++)
         assert_int_equal(author_check(invalid[i], NULL), ERR_BADARG);
     memset(longest + strlen("local:"), 'a', AUTHOR_SIZE - sizeof("local:"));
     assert_int_equal(author_check(longest, NULL), 0);
@@ -56,8 +55,8 @@ static void malformed_authors_are_rejected(void **state)
 
 static void another_author_makes_another_registration(void **state)
 {
-    for (size_t i = 0; i < COUNT(authors); i++) {
-        for (size_t k = 0; k < COUNT(authors); k++) {
+    for (size_t i = 0; i < ARRAY_LEN(authors); i++) {
+        for (size_t k = 0; k < ARRAY_LEN(authors); k++) {
             struct instance_spec *a = build((struct spec_input){.author = authors[i].author});
             struct instance_spec *b = build((struct spec_input){.author = authors[k].author});
             assert_int_equal(spec_equal(a, b), i == k);
@@ -70,7 +69,7 @@ static void another_author_makes_another_registration(void **state)
 
 static void author_survives_the_stored_form(void **state)
 {
-    for (size_t i = 0; i < COUNT(authors); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(authors); i++) {
         struct instance_spec *spec = build((struct spec_input){.author = authors[i].author, .region = "eu"});
         struct spec_input in = {.author = AUTHOR_ADMIN}; /* left over from the previous record */
         struct spec_text lists = {0};

@@ -9,9 +9,8 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/array.h"
 #include "base/rng.h"
-
-#define COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
 static void test_valid_specs(void **state)
 {
@@ -49,7 +48,7 @@ static void test_valid_specs(void **state)
         {"script:disk_free.sh interval=30s", CHECK_SCRIPT, 0, 0, 2, 3, 30000, 0, 0, "",
          "disk_free.sh"}, /* A timeout of 0 selects the one configured for the script. */
     };
-    for (size_t i = 0; i < COUNT(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct check_spec s;
         char strings[CHECK_STRINGS_MAX];
         struct err e = {.text = ""};
@@ -168,7 +167,7 @@ static void test_invalid_specs(void **state)
         {"tcp://h\xc3\xb6st", "printable"},
         {"tcp://:1\n", "printable"},
     };
-    for (size_t i = 0; i < COUNT(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         struct check_spec s;
         char strings[CHECK_STRINGS_MAX];
         struct err e = {.text = ""};
@@ -235,7 +234,7 @@ static void test_string_buffer_is_large_enough(void **state)
                                          "script:%s",
                                          "script:%s%s",
                                          "http://%h%h/%p%p"};
-    for (size_t i = 0; i < COUNT(shapes); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(shapes); i++) {
         char text[4 * CHECK_SPEC_TEXT_MAX];
         size_t len = 0;
         for (const char *at = shapes[i]; *at != '\0'; at++) {
@@ -248,7 +247,7 @@ static void test_string_buffer_is_large_enough(void **state)
                 continue;
             }
             at++;
-            for (size_t k = 0; k < COUNT(runs); k++)
+            for (size_t k = 0; k < ARRAY_LEN(runs); k++)
                 if (runs[k].letter == *at) {
                     memset(text + len, *at, runs[k].n);
                     len += runs[k].n;
@@ -281,7 +280,7 @@ static void test_random_specs_round_trip(void **state)
         char text[256] = "";
         struct check_spec *s, *again;
         for (uint32_t n = rng_below(&rng, 10); n > 0; n--)
-            strcat(text, words[rng_below(&rng, COUNT(words))]);
+            strcat(text, words[rng_below(&rng, ARRAY_LEN(words))]);
         if (check_spec_new(text, &s, NULL) != 0)
             continue;
         accepted++;

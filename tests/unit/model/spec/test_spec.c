@@ -9,11 +9,10 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/array.h"
 #include "model/spec/address.h"
 #include "model/spec/attribute.h"
 #include "tests/lib/c/heap.h"
-
-#define COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
 static const struct spec_limits limits = {.tags = 3, .meta = 3, .ports = 3, .checks = 2, .meta_bytes = 600};
 
@@ -114,7 +113,7 @@ static void test_addresses(void **state)
                                       "10.0.0.5/8",
                                       "010.0.0.5",
                                       "1111111111111111111111111111111111111111111111111111111111111"};
-    for (size_t i = 0; i < COUNT(good); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(good); i++) {
         char address[ADDRESS_TEXT_MAX];
         struct spec_input in = minimal_input();
         in.address = good[i].in;
@@ -127,7 +126,7 @@ static void test_addresses(void **state)
         assert_string_equal(d->id, good[i].id);
         spec_unref(d);
     }
-    for (size_t i = 0; i < COUNT(bad); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         struct spec_input in = minimal_input();
         in.address = bad[i];
         assert_rejected(&in, ERR_BADARG, "address");
@@ -160,7 +159,7 @@ static void test_numbers(void **state)
     assert_int_equal(d->weight, 65535);
     assert_int_equal(d->priority, 65535);
     spec_unref(d);
-    for (size_t i = 0; i < COUNT(bad_ports); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(bad_ports); i++) {
         in = minimal_input();
         in.port = bad_ports[i];
         assert_rejected(&in, ERR_BADARG, "port");
@@ -190,7 +189,7 @@ static void test_ids(void **state)
     longest[INSTANCE_ID_MAX + 1] = '\0';
     assert_rejected(&in, ERR_BADARG, "id");
     static const char *const bad[] = {"", "-a", "a-", "_a", "a.b", "a b", "\xc3\xa4"};
-    for (size_t i = 0; i < COUNT(bad); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         in.id = bad[i];
         assert_rejected(&in, ERR_BADARG, "id");
     }
@@ -209,7 +208,7 @@ static void test_service_names(void **state)
     name[SERVICE_NAME_MAX + 1] = '\0';
     assert_int_equal(service_name_check(name, &e), ERR_BADARG);
     static const char *const bad[] = {"", "_http", "web_", "-web", "we b", "web.", ".web", "web/1"};
-    for (size_t i = 0; i < COUNT(bad); i++)
+    for (size_t i = 0; i < ARRAY_LEN(bad); i++)
         assert_int_equal(service_name_check(bad[i], &e), ERR_BADARG);
     assert_string_equal(label_fold("User_Service-9", name), "user-service-9");
 }
@@ -219,7 +218,7 @@ static void test_tags(void **state)
     static const char *const good[] = {"Blue", "v1_2", "version=1.2/b"};
     struct spec_input in = minimal_input();
     in.tags = good;
-    in.n_tags = COUNT(good);
+    in.n_tags = ARRAY_LEN(good);
     struct instance_spec *d = make(&in);
     assert_int_equal(d->n_tags, 3);
     assert_string_equal(d->more->tags[2], "version=1.2/b");
@@ -240,7 +239,7 @@ static void test_tags(void **state)
     spec_unref(make(&in));
     static const char *const many[] = {"a", "b", "c", "d"};
     in.tags = many;
-    in.n_tags = COUNT(many);
+    in.n_tags = ARRAY_LEN(many);
     assert_rejected(&in, ERR_LIMIT, "exceed the limit of 3");
 }
 
@@ -266,7 +265,7 @@ static void test_meta(void **state)
     meta[1].key = "k";
     assert_rejected(&in, ERR_BADARG, "twice");
     static const char *const bad[] = {"", "a=b", "a\tb", "\xc3\xa4"};
-    for (size_t i = 0; i < COUNT(bad); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         meta[1].key = bad[i];
         assert_rejected(&in, ERR_BADARG, "key");
     }
@@ -300,12 +299,12 @@ static void test_ports(void **state)
     ports[1].number = "99";
     assert_rejected(&in, ERR_BADARG, "twice");
     static const char *const names[] = {"", "-a", "a-", "a--b", "123", "a_b", "sixteen-letters-"};
-    for (size_t i = 0; i < COUNT(names); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         ports[1] = (struct port_input){names[i], "80"};
         assert_rejected(&in, ERR_BADARG, "port name");
     }
     static const char *const numbers[] = {"", "65536", "80/", "80/sctp", "/udp", "80/udp/", "123456789/udp"};
-    for (size_t i = 0; i < COUNT(numbers); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(numbers); i++) {
         ports[1] = (struct port_input){"web", numbers[i]};
         assert_rejected(&in, ERR_BADARG, "port");
     }
@@ -369,14 +368,14 @@ static void test_invalid_regions(void **state)
                {{"c", "203.0.113.7,"}, "region \"c\""}};
     struct region_input many[REGION_ADDRESSES_MAX + 1] = {{"a-b", "203.0.113.7"}};
     struct spec_input in = minimal_input();
-    for (size_t i = 0; i < COUNT(bad_names); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(bad_names); i++) {
         in.region = bad_names[i];
         assert_rejected(&in, ERR_BADARG, "region");
     }
     in = minimal_input();
     in.region_addresses = many;
     in.n_region_addresses = 2;
-    for (size_t i = 0; i < COUNT(bad); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(bad); i++) {
         many[1] = bad[i].address;
         assert_rejected(&in, ERR_BADARG, bad[i].word);
     }
@@ -409,7 +408,7 @@ static void test_equality(void **state)
     in.region_addresses = addresses;
     in.n_region_addresses = 1;
     struct spec_input others[19];
-    for (size_t i = 0; i < COUNT(others); i++)
+    for (size_t i = 0; i < ARRAY_LEN(others); i++)
         others[i] = in;
     others[0].id = "X";
     others[1].address = "10.0.0.1";
@@ -432,7 +431,7 @@ static void test_equality(void **state)
     others[18].n_region_addresses = 0;
     struct instance_spec *d = make(&in), *twin = make(&in);
     assert_true(spec_equal(d, twin) && spec_equal(d, d));
-    for (size_t i = 0; i < COUNT(others); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(others); i++) {
         struct instance_spec *other = make(&others[i]);
         if (spec_equal(d, other))
             fail_msg("difference %zu was not detected", i);

@@ -10,6 +10,7 @@
 #include <cmocka.h>
 #include <ldns/ldns.h>
 
+#include "base/array.h"
 #include "base/rng.h"
 #include "tests/lib/c/dns_fixture.h"
 #include "tests/unit/nameserver/answer/reference.h"
@@ -46,7 +47,6 @@ static const char *const domains[] = {"service.local", "corp_x.example", NULL};
 static const char *const services[] = {
     "user_service", "web", "db-1", "x", "hidden-one", "a_rather_long_name-of-a-service"};
 static const char *const tags[] = {"primary", "v2", "eu_west", "Canary"};
-#define COUNT(a) (sizeof(a) / sizeof((a)[0]))
 
 static struct dns_fixture fixture;
 static struct rng rng;
@@ -150,7 +150,7 @@ static void random_instance(struct ref_instance *i, const char *service, const c
     i->port = (uint16_t)(1 + random_below(60000));
     i->weight = random_below(3) == 0 ? (uint16_t)(1 + random_below(8)) : 1;
     i->priority = random_below(4) == 0 ? (uint16_t)random_below(3) : 0;
-    for (size_t k = 0, n = 0; k < COUNT(tags); k++)
+    for (size_t k = 0, n = 0; k < ARRAY_LEN(tags); k++)
         if (random_below(3) == 0)
             snprintf(i->tags[n++], sizeof(i->tags[0]), "%s", tags[k]);
     if (random_below(2) == 0)
@@ -215,7 +215,7 @@ static void set_state(size_t at, bool has_check)
 static void register_random(void)
 {
     char id[16];
-    const char *service = services[random_below(COUNT(services))];
+    const char *service = services[random_below(ARRAY_LEN(services))];
     snprintf(id, sizeof(id), "%s%u", random_below(2) == 0 ? "i" : "Node-",
              random_below(model.n_instances > 30 ? 300 : 12));
     size_t at = find_instance(service, id);
@@ -312,14 +312,14 @@ static void random_name(char out[512])
         "ns1.", "ns.",         "_ldap._tcp.", "_tcp.",    "text.",    "nowhere.", "er.than.web.", "than.web.",
         "caa.", "hidden_one.", "hidden-one.", "_x._tcp.", "i1.db-1.", "i1.db_1.", "a.b.c.d."};
     const char *domain = domains[random_below(2)];
-    const char *service = services[random_below(COUNT(services))], *tag = tags[random_below(COUNT(tags))];
+    const char *service = services[random_below(ARRAY_LEN(services))], *tag = tags[random_below(ARRAY_LEN(tags))];
     const char *peers = random_below(3) == 0 ? "peers." : "";
     switch (random_below(11)) {
     case 10:
         snprintf(out, 512, "peers.%s.%s", service, domain);
         break;
     case 0:
-        snprintf(out, 512, "%s%s", plain[random_below(COUNT(plain))], domain);
+        snprintf(out, 512, "%s%s", plain[random_below(ARRAY_LEN(plain))], domain);
         break;
     case 1:
         snprintf(out, 512, "%s%s.%s.%s", peers, tag, service, domain);
@@ -375,11 +375,11 @@ static void random_query(struct batch_query *a, bool is_tcp)
     static const uint16_t sizes[] = {0, 100, 512, 700, 1232, 4096, 65535};
     random_name(a->name);
     a->q = (struct test_query){.name = a->name,
-                               .type = types[random_below(COUNT(types))],
+                               .type = types[random_below(ARRAY_LEN(types))],
                                .has_edns = random_below(3) != 0,
                                .is_do = random_below(2) == 0,
                                .is_tcp = is_tcp,
-                               .udp_size = sizes[random_below(COUNT(sizes))],
+                               .udp_size = sizes[random_below(ARRAY_LEN(sizes))],
                                .option = random_below(3) == 0   ? 11
                                          : random_below(3) == 0 ? 65001
                                                                 : 0,

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 #include <ldns/ldns.h>
 
+#include "base/array.h"
 #include "base/buf.h"
 #include "dns/message.h"
 
@@ -22,8 +23,6 @@ static const struct {
     const char *word;
     uint16_t bit;
 } flags[] = {{"aa", DNS_AA}, {"tc", DNS_TC}, {"rd", DNS_RD}, {"ra", DNS_RA}, {"ad", DNS_AD}, {"cd", DNS_CD}};
-
-#define COUNT(array) (sizeof(array) / sizeof((array)[0]))
 
 struct dns_name packet_name(const char *text)
 {
@@ -65,10 +64,10 @@ static bool has_word(const char *text, const char *word)
 static uint16_t flags_of(const char *text)
 {
     uint16_t bits = 0;
-    for (size_t i = 0; i < COUNT(flags); i++)
+    for (size_t i = 0; i < ARRAY_LEN(flags); i++)
         if (has_word(text, flags[i].word))
             bits |= flags[i].bit;
-    for (uint16_t rcode = 0; rcode < COUNT(rcodes); rcode++)
+    for (uint16_t rcode = 0; rcode < ARRAY_LEN(rcodes); rcode++)
         if (has_word(text, rcodes[rcode]))
             bits |= rcode;
     return bits;
@@ -207,7 +206,7 @@ static const char *finish(struct buf *b)
 {
     static char results[3 * RESULTS][TEXT_MAX];
     static size_t n;
-    char *text = results[n++ % COUNT(results)];
+    char *text = results[n++ % ARRAY_LEN(results)];
     assert_true(!b->failed && b->len < TEXT_MAX);
     strcpy(text, buf_cstr(b));
     buf_fini(b);
@@ -297,7 +296,7 @@ static void put_opt(struct buf *b, const struct dns_records *r)
 /* Appends the flags other than `omitted`, the EDNS state, and the sections. */
 static void put_message(struct buf *b, const uint8_t *bytes, size_t len, uint16_t omitted)
 {
-    for (size_t i = 0; i < COUNT(flags); i++)
+    for (size_t i = 0; i < ARRAY_LEN(flags); i++)
         if (dns_has_flag(bytes, flags[i].bit & ~omitted))
             buf_printf(b, " %s", flags[i].word);
     assert_int_equal(dns_question_count(bytes), 1);
@@ -329,7 +328,7 @@ const char *packet_text(const uint8_t *bytes, size_t len)
 {
     struct buf b;
     buf_init(&b, 0);
-    assert_true(len > DNS_HEADER_LEN && dns_has_flag(bytes, DNS_QR) && dns_rcode(bytes) < COUNT(rcodes));
+    assert_true(len > DNS_HEADER_LEN && dns_has_flag(bytes, DNS_QR) && dns_rcode(bytes) < ARRAY_LEN(rcodes));
     buf_puts(&b, rcodes[dns_rcode(bytes)]);
     put_message(&b, bytes, len, 0);
     return finish(&b);

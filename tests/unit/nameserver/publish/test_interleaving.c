@@ -14,6 +14,7 @@
 
 #include <cmocka.h>
 
+#include "base/array.h"
 #include "base/rng.h"
 #include "dns/wire.h"
 #include "tests/lib/c/dns_fixture.h"
@@ -24,9 +25,8 @@
 #else
 #define N_CHANGES 10000
 #endif
-#define COUNT(array) (sizeof(array) / sizeof((array)[0]))
-#define PICK(array)  (array)[rng_below(&rng, COUNT(array))]
-#define N_QUERIES    COUNT(queries)
+#define PICK(array) (array)[rng_below(&rng, ARRAY_LEN(array))]
+#define N_QUERIES   ARRAY_LEN(queries)
 
 enum outcome { INSTANCES = 1, STATIC = 2, NEGATIVE = 4 };
 

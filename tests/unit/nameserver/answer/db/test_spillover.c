@@ -10,9 +10,9 @@
 #include <string.h>
 #include <cmocka.h>
 
+#include "base/array.h"
 #include "base/rng.h"
 
-#define COUNT(a)  (sizeof(a) / sizeof((a)[0]))
 #define THRESHOLD 70
 
 static void expect_plan(const struct spillover_region *regions, size_t n, const uint8_t *expected_shares)
@@ -102,7 +102,7 @@ static void random_topology(struct topology *w, struct rng *rng)
                      : rng_below(rng, 4) == 0 ? 0
                                               : r->expected * rng_below(rng, 101) / 100;
         r->fallback = w->fallback[i];
-        r->n_fallback = rng_below(rng, COUNT(w->fallback[i]) + 1);
+        r->n_fallback = rng_below(rng, ARRAY_LEN(w->fallback[i]) + 1);
         for (size_t k = 0; k < r->n_fallback; k++)
             /* The fallback list may include duplicates and the region itself; both must be harmless. */
             w->fallback[i][k] = (uint8_t)rng_below(rng, (uint32_t)w->n);
