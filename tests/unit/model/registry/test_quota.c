@@ -250,7 +250,7 @@ static void loops_are_stopped_on_the_way_back(void **state)
     assert_ok("register web b 10.0.0.1 80 ttl=1h check=\"ttl 1h\"" SHOP);
     assert_ok("report web b passing");
     run("at 1s");
-    assert_int_equal(quota_admit_change(f.registry, "shop", f.now_ms, NULL), 0);
+    assert_int_equal(quota_admit_change(f.registry, &(struct actor){.token = "shop"}, f.now_ms, NULL), 0);
     quota.bytes_per_s = LOW_RATE;
     assert_ok("report web a passing ok by=shop");
     assert_ok("drain web a by=shop");
