@@ -170,7 +170,8 @@ static void write_check_name(struct buf *out, const struct check_spec *check, ch
     buf_append(out, rest, MIN(strspn(rest, CHECK_DELEGATED_CHARS), (size_t)CHECK_LABEL_MAX));
 }
 
-/* Returns the delegated check that stands for `check`, in the arena. Its name ends with `position`, unless that is 0. */
+/* Returns the delegated check that stands for `check`, in the arena. Its name ends with `position`, unless that is
+ * 0. */
 static const char *delegate(struct arena *arena, const struct check_spec *check, char *const *argv, size_t position)
 {
     char tag[CHECK_SPEC_TEXT_MAX];

@@ -76,7 +76,8 @@ static int mark_present(void *arg, const struct catalog_service *s, struct err *
 }
 
 /* Keeps only the items to restore in the registrar's file. Frees those already registered, which have line number 0. If
- * the backup is of this registry, the others were deregistered and move to `skipped`, unless --deregistered is given. */
+ * the backup is of this registry, the others were deregistered and move to `skipped`, unless --deregistered is
+ * given. */
 static void select_items(struct restore *r)
 {
     struct service_file *file = &r->registrar.file;

@@ -53,8 +53,8 @@ static void encode_query(const ldns_pkt *query, struct packet *out)
     free(wire);
 }
 
-/* Encodes a recursive EDNS query with a random ID, after the length prefix of TCP. Returns 0, or an error for an invalid
- * name. */
+/* Encodes a recursive EDNS query with a random ID, after the length prefix of TCP. Returns 0, or an error for an
+ * invalid name. */
 static int build_query(const struct dns_query *q, struct packet *out, struct err *e)
 {
     struct dns_name name;
