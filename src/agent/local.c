@@ -245,6 +245,7 @@ static void edit_registered(struct spec_input *in, const void *parts)
     const struct spec_parts *p = parts;
     set_target(in, p);
     in->source = p->source;
+    in->holder = NULL; /* The lease client adds the agent's. */
     in->meta = p->meta;
     in->n_meta = p->n_meta;
     if (in->renew_timeout == NULL)

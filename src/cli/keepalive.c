@@ -3,7 +3,9 @@
  * client.conf and its token and CA files again. */
 #include "cli/keepalive.h"
 
+#include <inttypes.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
@@ -45,8 +47,9 @@ static int update_address(struct lease_client *c, bool is_renewal, struct err *e
 
 static void encode_register(struct lease_client *c, struct lease *l, struct buf *requests)
 {
-    const char *argv[CLIENT_ARGS_MAX + 4];
-    client_encode(requests, argv, registration_argv(keepalive_of(c)->registration, argv));
+    const char *argv[REGISTRATION_ARGC_MAX];
+    const char *holder = l->names_holder ? l->holder : NULL;
+    client_encode(requests, argv, registration_argv(keepalive_of(c)->registration, holder, argv));
 }
 
 static void on_registered(struct keepalive *k, const struct reply *reply)
@@ -93,6 +96,9 @@ void keepalive_init(struct keepalive *k, struct cli *cli, const struct registrat
         .lease = {.service = r->service, .goal = LEASE_SERVED, .renew_timeout_s = registration_renew_timeout_s(r)},
         .replaced = {.service = r->service, .goal = LEASE_REMOVED},
     };
+    snprintf(k->lease.holder, sizeof(k->lease.holder), "%d-%" PRIu64, (int)getpid(), clock_wall_us());
+    if (r->holder != NULL)
+        CSTR_COPY(k->lease.holder, r->holder);
     lease_client_init(&k->client, &callbacks, &cli->settings, &cli->client);
     list_push(&k->client.leases, &k->lease.link);
     list_push(&k->client.leases, &k->replaced.link);

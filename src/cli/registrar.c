@@ -142,7 +142,7 @@ static void encode_request(struct buf *requests, const struct registrar *r, cons
     const char *ttl = r->ttl != NULL ? r->ttl : duration_format(item->spec->lease_ms, lease);
     bool is_backup = r->file.backup.registry[0] != '\0';
     /* The node that restores a backup is not the one at which the instance registered. */
-    spec_request_encode(requests, item->service, item->spec, ttl, is_backup);
+    spec_request_encode(requests, item->service, item->spec, ttl, NULL, is_backup);
 }
 
 /* ── sending the requests ── */

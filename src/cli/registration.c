@@ -27,6 +27,12 @@ int registration_option(const struct cli *cli, struct registration *r, const str
     char *equals = a->type == ATTR_MAP ? strchr(value, '=') : NULL;
     if (a->type == ATTR_MAP && (equals == NULL || equals == value))
         return cli_usage(cli, "invalid --%s \"%s\": expected %s", row->name, value, row->value);
+    if (row->key == REGISTRATION_KEY(ATTRIBUTE_HOLDER)) {
+        if (strlen(value) > HOLDER_MAX)
+            return cli_usage(cli, "invalid --holder: expected at most %d bytes", HOLDER_MAX);
+        r->holder = value;
+        return CLI_OK;
+    }
     /* This option takes up to 3 arguments, and registration_add_renew_timeout may add 2. */
     if (r->n_options + 3 + 2 > CLIENT_ARGS_MAX)
         return cli_usage(cli, "too many options");
@@ -126,10 +132,15 @@ void registration_add_renew_timeout(struct registration *r)
     r->options[r->n_options++] = r->renew_timeout;
 }
 
-size_t registration_argv(const struct registration *r, const char **argv)
+size_t registration_argv(const struct registration *r, const char *holder, const char **argv)
 {
     const char *const head[] = {"REGISTER", r->service, r->address, r->port};
     memcpy(argv, head, sizeof(head));
     memcpy(argv + 4, r->options, r->n_options * sizeof(*argv));
-    return 4 + r->n_options;
+    size_t argc = 4 + r->n_options;
+    if (holder != NULL) {
+        argv[argc++] = attribute_table[ATTRIBUTE_HOLDER].keyword;
+        argv[argc++] = holder;
+    }
+    return argc;
 }

@@ -12,6 +12,8 @@
 #define REGISTRATION_KEY(id) ((id) + 1) /* offset by 1, because key 0 terminates an option table */
 #define REGISTRATION_KEYS    REGISTRATION_KEY(N_REGISTER_OPTIONS) /* the first key for a command's own options */
 
+#define REGISTRATION_ARGC_MAX (4 + CLIENT_ARGS_MAX + 2)
+
 #define REGISTRATION_ROW(keyword, name, usage, option, placeholder, help, ...)                                         \
     {REGISTRATION_KEY(ATTRIBUTE_##keyword), 0, option, placeholder, help},
 /* The last rows of a command's option table, including the terminator. */
@@ -25,6 +27,7 @@ struct registration {
     const char *service, *address, *port;
     struct endpoint_operand endpoint; /* storage for registration_set_endpoint */
     const char *renew_timeout;        /* the value of --renew-timeout, or NULL */
+    const char *holder;               /* the value of --holder, which is not in `options`, or NULL */
     bool has_health_check;
     size_t n_options;
     const char *options[CLIENT_ARGS_MAX]; /* REGISTER arguments after the port; values point into argv */
@@ -52,8 +55,8 @@ void registration_warn_if_hidden(const struct registration *r);
 /* Adds the default RENEW_TIMEOUT for a client that keeps renewing, unless the registration has its own or a health
  * check. Call it once, after all options. */
 void registration_add_renew_timeout(struct registration *r);
-/* Fills `argv` with the REGISTER request: the command, service, address and port, and then the options. `argv`
- * therefore needs CLIENT_ARGS_MAX + 4 slots. Returns the argument count. */
-size_t registration_argv(const struct registration *r, const char **argv);
+/* Fills `argv` with the REGISTER request: the command, service, address and port, the options, and `holder` unless
+ * that is NULL. `argv` needs REGISTRATION_ARGC_MAX slots. Returns the argument count. */
+size_t registration_argv(const struct registration *r, const char *holder, const char **argv);
 
 #endif

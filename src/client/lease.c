@@ -18,63 +18,61 @@ static void add(struct lease_plan *plan, enum lease_request request)
 }
 
 /* Adds REGISTER or RENEW, after what must precede it. */
-static void plan_renewal(struct lease *l, struct lease_plan *plan)
+static void plan_renewal(struct lease *l, bool knows_holder, struct lease_plan *plan)
 {
     if (l->may_be_on_server)
         add(plan, SEND_FAILURES);
     if (l->has_marked_drain && l->goal == LEASE_SERVED)
         add(plan, SEND_DRAIN_OFF);
-    if (l->has_new_spec || l->goal != l->planned_goal)
+    if (l->has_new_spec || l->goal != l->planned_goal || l->names_holder != knows_holder)
         l->is_registered = false;
     if (l->is_registered && l->lease_s > 0) {
         add(plan, SEND_RENEW);
         return;
     }
     add(plan, SEND_REGISTER);
-    l->has_new_spec = l->is_stopping = false;
+    l->has_new_spec = false;
+    l->names_holder = knows_holder;
     l->may_be_on_server = l->id[0] != '\0'; /* The reply may get lost. */
 }
 
-static void plan_serving(struct lease *l, bool is_due, struct lease_plan *plan)
+static void plan_serving(struct lease *l, bool is_due, bool knows_holder, struct lease_plan *plan)
 {
+    if (l->is_superseded) { /* RENEW changes nothing, and tells when the other registration has ended. */
+        if (is_due)
+            add(plan, SEND_RENEW);
+        return;
+    }
     bool is_lost = !l->is_registered && !l->has_failed;
     bool must_renew = is_due || is_lost || l->has_new_spec;
     if (must_renew)
-        plan_renewal(l, plan);
+        plan_renewal(l, knows_holder, plan);
     if (must_renew || (l->is_registered && l->has_new_reports))
         add(plan, SEND_REPORTS);
 }
 
-static void plan_drain(struct lease *l, bool knows_stopping, struct lease_plan *plan)
+static void plan_drain(struct lease *l, struct lease_plan *plan)
 {
-    if (knows_stopping) {
-        add(plan, SEND_DRAIN_STOPPING);
+    if (l->names_holder) {
+        add(plan, SEND_DRAIN);
         if (l->planned_goal == LEASE_DRAINED) /* The first DRAIN does not wait for the owner of the lease. */
             add(plan, SEND_RENEW);
     } else {
         if (l->marks_drains) {
-            plan_renewal(l, plan);
+            plan_renewal(l, false, plan);
             l->has_marked_drain = true;
         }
         add(plan, SEND_DRAIN);
     }
-    add(plan, SEND_REPORTS);
+    if (!l->is_superseded)
+        add(plan, SEND_REPORTS);
 }
 
-static void plan_removal(struct lease *l, bool knows_stopping, struct lease_plan *plan)
-{
-    l->is_registered = false;
-    if (l->goal == LEASE_CRASHED)
-        add(plan, SEND_DEREGISTER_CRASHED);
-    else if (l->is_stopping && knows_stopping)
-        add(plan, SEND_DEREGISTER_STOPPING);
-    else
-        add(plan, SEND_DEREGISTER);
-}
-
-struct lease_plan lease_plan(struct lease *l, bool is_renewal, bool knows_stopping)
+struct lease_plan lease_plan(struct lease *l, bool is_renewal, bool knows_holder)
 {
     struct lease_plan plan = {.n = 0};
+    if (!knows_holder)
+        l->names_holder = l->is_superseded = false;
     bool is_due = is_renewal || l->goal != l->planned_goal;
     if (l->goal != LEASE_SERVED && !(is_due && l->may_be_on_server))
         return plan;
@@ -86,14 +84,15 @@ struct lease_plan lease_plan(struct lease *l, bool is_renewal, bool knows_stoppi
             add(&plan, SEND_RENEW);
         break;
     case LEASE_SERVED:
-        plan_serving(l, is_due, &plan);
+        plan_serving(l, is_due, knows_holder, &plan);
         break;
     case LEASE_DRAINED:
-        plan_drain(l, knows_stopping, &plan);
+        plan_drain(l, &plan);
         break;
     case LEASE_REMOVED:
     case LEASE_CRASHED:
-        plan_removal(l, knows_stopping, &plan);
+        l->is_registered = false;
+        add(&plan, l->goal == LEASE_CRASHED ? SEND_DEREGISTER_CRASHED : SEND_DEREGISTER);
         break;
     }
     if (plan.n > 0) {
@@ -108,7 +107,7 @@ struct lease_plan lease_plan(struct lease *l, bool is_renewal, bool knows_stoppi
 static void forget_registration(struct lease *l)
 {
     l->is_registered = l->may_be_on_server = false;
-    l->is_stopping = l->has_marked_drain = false;
+    l->is_superseded = l->has_marked_drain = false;
 }
 
 static enum lease_outcome on_error(struct lease *l, enum lease_request request, const struct reply *reply)
@@ -121,6 +120,8 @@ static enum lease_outcome on_error(struct lease *l, enum lease_request request, 
     }
     if (request == SEND_REGISTER || request == SEND_RENEW)
         l->is_registered = false;
+    if (request == SEND_RENEW && reply_is_error(reply, "BLOCKED"))
+        l->is_superseded = true;
     l->has_failed = true;
     if (reply_is_error(reply, "NOAUTH"))
         return OUTCOME_NOAUTH;
@@ -147,15 +148,15 @@ enum lease_outcome lease_on_reply(struct lease *l, enum lease_request request, c
     switch (request) {
     case SEND_REGISTER:
         return on_registered(l, reply);
+    case SEND_RENEW:
+        l->is_superseded = false;
+        return OUTCOME_DONE;
     case SEND_DRAIN:
-    case SEND_DRAIN_STOPPING:
-        l->is_stopping = request == SEND_DRAIN_STOPPING;
         return OUTCOME_DRAINED;
     case SEND_DRAIN_OFF:
         l->has_marked_drain = false;
         return OUTCOME_DONE;
     case SEND_DEREGISTER:
-    case SEND_DEREGISTER_STOPPING:
     case SEND_DEREGISTER_CRASHED:
         forget_registration(l);
         return OUTCOME_REMOVED;

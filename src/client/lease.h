@@ -3,11 +3,11 @@
  *
  *     goal             requests, in order
  *     LEASE_SERVED     REPORT of failures, REGISTER or RENEW, REPORT
- *     LEASE_DRAINED    DRAIN STOPPING, RENEW, REPORT
- *     LEASE_REMOVED    DEREGISTER, with STOPPING after a drain
+ *     LEASE_DRAINED    DRAIN, RENEW, REPORT
+ *     LEASE_REMOVED    DEREGISTER
  *
- * The server ends a DRAIN STOPPING at the next REGISTER, so a successor need not know what its predecessor has done. A
- * drained instance is therefore never registered again. See docs/design/lease-client.md. */
+ * The requests name a HOLDER, so they do not affect a successor with the same ID. The server ends a holder's drain at
+ * the next REGISTER, so a drained instance is never registered again. See docs/design/lease-client.md. */
 #ifndef CLIENT_LEASE_H
 #define CLIENT_LEASE_H
 
@@ -32,10 +32,8 @@ enum lease_request {
     SEND_FAILURES, /* a REPORT for each check that is critical */
     SEND_REPORTS,  /* a REPORT for each check that has a result */
     SEND_DRAIN,
-    SEND_DRAIN_STOPPING,
     SEND_DRAIN_OFF,
     SEND_DEREGISTER,
-    SEND_DEREGISTER_STOPPING,
     SEND_DEREGISTER_CRASHED,
 };
 
@@ -59,16 +57,18 @@ struct lease {
 
     /* The client sets these. */
     const char *service; /* borrowed */
+    char holder[HOLDER_MAX + 1];
     enum lease_goal goal;
     uint32_t renew_timeout_s;           /* the RENEW_TIMEOUT of its REGISTER, or 0 */
     bool has_new_spec, has_new_reports; /* cleared when they are sent */
     bool marks_drains;                  /* While it is drained, its REGISTER has a SOURCE with SOURCE_STOPPING. */
 
-    /* What is known of the server. A client that has listed its predecessor's instances sets the first two. */
+    /* What is known of the server. A client that has listed its predecessor's instances sets the first three. */
     bool may_be_on_server;
-    bool has_marked_drain;        /* A plain DRAIN has stood in for DRAIN STOPPING, so it needs DRAIN OFF. */
+    bool has_marked_drain;        /* It was drained without HOLDER, so it needs DRAIN OFF. */
+    bool names_holder;            /* The latest REGISTER had HOLDER, so the other requests have it too. */
     bool is_registered;           /* The server has accepted the spec on this connection. */
-    bool is_stopping;             /* The server has accepted DRAIN STOPPING. */
+    bool is_superseded;           /* Another client has registered the ID. */
     bool has_failed;              /* A request of the latest plan that had any has failed. */
     uint64_t lease_s;             /* 0 for a permanent instance */
     enum lease_goal planned_goal; /* that of the latest plan that had requests */
@@ -80,8 +80,8 @@ struct lease_plan {
 };
 
 /* Returns the requests to send now, and assumes that the caller sends them. Without `is_renewal`, that is only what has
- * changed; a request that has failed waits for the next renewal. `knows_stopping` is false for a server of 1.0. */
-struct lease_plan lease_plan(struct lease *l, bool is_renewal, bool knows_stopping);
+ * changed; a request that has failed waits for the next renewal. `knows_holder` is false for a server of 1.0. */
+struct lease_plan lease_plan(struct lease *l, bool is_renewal, bool knows_holder);
 /* Applies the reply to a planned request. Pass the replies in order. */
 enum lease_outcome lease_on_reply(struct lease *l, enum lease_request request, const struct reply *reply);
 /* Returns the longest time between renewals of a registered instance. A third of the lease lets two renewals be lost,

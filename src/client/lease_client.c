@@ -15,7 +15,7 @@ struct lease_round {
         enum lease_request request;
     } sent[FLUSH_AT + LEASE_PLAN_MAX + 2 * LEASE_REPORTS_MAX];
     size_t n_sent;
-    bool has_success;
+    bool knows_holder, has_success;
     struct err trouble; /* an error that concerns the server or the token rather than one instance */
 };
 
@@ -29,10 +29,8 @@ static size_t encode(struct lease_client *c, struct lease *l, enum lease_request
     } commands[] = {
         [SEND_RENEW] = {"RENEW", NULL},
         [SEND_DRAIN] = {"DRAIN", NULL},
-        [SEND_DRAIN_STOPPING] = {"DRAIN", "STOPPING"},
         [SEND_DRAIN_OFF] = {"DRAIN", "OFF"},
         [SEND_DEREGISTER] = {"DEREGISTER", NULL},
-        [SEND_DEREGISTER_STOPPING] = {"DEREGISTER", "STOPPING"},
         [SEND_DEREGISTER_CRASHED] = {"DEREGISTER", "CRASHED"},
     };
     if (request == SEND_REGISTER) {
@@ -44,16 +42,19 @@ static size_t encode(struct lease_client *c, struct lease *l, enum lease_request
             return 0;
         return c->callbacks->encode_reports(c, l, request == SEND_FAILURES, out);
     }
-    const char *const argv[] = {commands[request].name, l->service, l->id, commands[request].keyword};
-    client_encode(out, argv, argv[3] != NULL ? 4 : 3);
+    const char *argv[6] = {commands[request].name, l->service, l->id, commands[request].keyword};
+    size_t argc = argv[3] != NULL ? 4 : 3;
+    if (l->names_holder && request != SEND_DRAIN_OFF) {
+        argv[argc++] = "HOLDER";
+        argv[argc++] = l->holder;
+    }
+    client_encode(out, argv, argc);
     return 1;
 }
 
 static void queue(struct lease_round *r, struct lease *l, bool is_renewal)
 {
-    bool is_stopping = l->may_be_on_server && (l->goal == LEASE_DRAINED || l->is_stopping);
-    bool knows_stopping = is_stopping && client_may_use(&r->owner->client, FEATURE_STOPPING);
-    const struct lease_plan plan = lease_plan(l, is_renewal, knows_stopping);
+    const struct lease_plan plan = lease_plan(l, is_renewal, r->knows_holder);
     for (size_t i = 0; i < plan.n; i++) {
         for (size_t n = encode(r->owner, l, plan.requests[i], &r->requests); n > 0; n--) {
             r->sent[r->n_sent].lease = l;
@@ -116,6 +117,7 @@ static int run_pass(struct lease_round *r, bool is_wanted, bool is_renewal, stru
 
 static int run_round(struct lease_round *r, bool is_renewal, struct err *e)
 {
+    r->knows_holder = client_may_use(&r->owner->client, FEATURE_HOLDER);
     int rc = r->owner->callbacks->prepare(r->owner, is_renewal, e);
     if (rc == 0)
         rc = run_pass(r, true, is_renewal, e);

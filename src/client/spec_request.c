@@ -3,7 +3,7 @@
 #include "client/client.h"
 #include "model/spec/attribute.h"
 
-#define FIXED_ARGS 10 /* REGISTER service address port ID id TTL duration NODE "" */
+#define FIXED_ARGS 12 /* REGISTER service address port ID id TTL duration HOLDER name NODE "" */
 
 struct spec_request {
     const char *items[REQUEST_ARGS_MAX];
@@ -43,7 +43,7 @@ static void put_attributes(struct spec_request *w, const struct instance_spec *d
 }
 
 void spec_request_encode(struct buf *requests, const char *service, const struct instance_spec *d, const char *ttl,
-                         bool keeps_node)
+                         const char *holder, bool keeps_node)
 {
     char address[ADDRESS_TEXT_MAX], port[sizeof("65535")];
     struct spec_request w;
@@ -54,6 +54,8 @@ void spec_request_encode(struct buf *requests, const char *service, const struct
     put_pair(&w, "ID", d->id);
     if (ttl != NULL)
         put_pair(&w, "TTL", ttl);
+    if (holder != NULL)
+        put_pair(&w, "HOLDER", holder);
     put_attributes(&w, d);
     if (keeps_node && attribute_count(d, ATTRIBUTE_NODE) == 0)
         put_pair(&w, "NODE", "");

@@ -338,7 +338,7 @@ static void send_request(void)
     } else if (ev.type == EVENT_DRAIN) {
         uint32_t kind = rng_below(&m->rng, 4);
         ev.u.drain.off = kind < 2;
-        ev.u.drain.is_stopping = kind == 2;
+        ev.holder = kind == 2 ? "h" : NULL;
     } else if (ev.type == EVENT_REPORT) {
         ev.u.report.status = (enum check_status)(1 + rng_below(&m->rng, 3));
         ev.u.report.note = "a note";
@@ -446,6 +446,7 @@ static struct instance_spec *make_spec(uint32_t id, uint32_t variant, bool is_st
                             .lease_ms = is_static     ? 0
                                         : variant < 2 ? 2000 + 1000 * variant
                                                       : 60000,
+                            .holder = is_static ? NULL : "h",
                             .tags = tags,
                             .n_tags = variant,
                             .checks = checks,

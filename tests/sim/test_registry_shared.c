@@ -131,7 +131,7 @@ static void request(struct node *n)
     else if (ev.type == EVENT_DRAIN && chance(2))
         ev.u.drain.off = true;
     else if (ev.type == EVENT_DRAIN)
-        ev.u.drain.is_stopping = chance(2);
+        ev.holder = chance(2) ? "h" : NULL;
     else if (ev.type == EVENT_REPORT)
         ev.u.report.status = (enum check_status)(1 + rng_below(&m->rng, 3));
     step(n, &ev);
@@ -193,6 +193,7 @@ static void make_specs(void)
                                 .address = "10.0.0.1",
                                 .port = ports[variant],
                                 .lease_ms = LEASE_MS,
+                                .holder = "h",
                                 .checks = &check,
                                 .n_checks = variant == 2};
         int rc = spec_new(&in, &limits, &m->specs[i / VARIANTS][variant], NULL);

@@ -57,6 +57,7 @@ static struct agent_lease *lease_get(struct leases *l, const char *service, cons
     strcpy(a->service, service);
     a->lease = (struct lease){.service = a->service, .marks_drains = true};
     strcpy(a->lease.id, id);
+    strcpy(a->lease.holder, l->manifest->suffix); /* It outlasts a restart, as the registrations do. */
     map_insert(&l->by_key, &a->node, key);
     list_push(&l->client.leases, &a->lease.link);
     return a;
@@ -100,6 +101,7 @@ static void adopt(struct leases *l, const struct reply *listed)
         return;
     struct agent_lease *a = lease_get(l, service, id);
     a->lease.may_be_on_server = true;
+    a->lease.names_holder = strcmp(reply_field_text(listed, "holder", ""), a->lease.holder) == 0;
     a->lease.has_marked_drain = ascii_has_prefix(source, SOURCE_STOPPING);
     bool is_stopping = a->lease.has_marked_drain || reply_field_is_true(listed, "stopping");
     a->is_suspect = is_stopping || strcmp(reply_field_text(listed, "state", ""), "critical") == 0;
@@ -177,7 +179,7 @@ static void on_outcome(struct lease_client *c, struct lease *lease, enum lease_o
 static void encode_register(struct lease_client *c, struct lease *lease, struct buf *requests)
 {
     const struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
-    spec_request_encode(requests, a->service, a->spec, NULL, false);
+    spec_request_encode(requests, a->service, a->spec, NULL, lease->names_holder ? lease->holder : NULL, false);
 }
 
 static size_t encode_reports(struct lease_client *c, struct lease *lease, bool only_failures, struct buf *requests)

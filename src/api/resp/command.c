@@ -26,15 +26,15 @@
 /* The table is searched linearly, so RENEW, the most frequent command, comes first. Commands that change the client's
  * identity have COMMAND_READS, so that batched renewals keep their actor. */
 static const struct command table[] = {
-    {"RENEW", 3, 3, RIGHT_WRITE, COMMAND_URGENT, "<service> <id>",
+    {"RENEW", 3, 5, RIGHT_WRITE, COMMAND_URGENT, "<service> <id> [HOLDER name]",
      "renews a lease; returns its duration in seconds, or -NOLEASE if the instance is not registered", command_renew},
     {"PEER", 5, 4 + REPORT_ARGC_MAX, RIGHT_NONE, COMMAND_HIDDEN | COMMAND_URGENT,
      "<number> [BY actor] RENEW|REPORT ...", "runs a request proxied by another cluster node (internal)", command_peer},
     {"REGISTER", 4, ANY_NUMBER, RIGHT_WRITE, 0, "<service> <address> <port>" REGISTER_OPTIONS(USAGE_ONE, USAGE_MANY),
      "registers or replaces an instance; returns its id, lease seconds and revision", command_register},
-    {"DEREGISTER", 3, 5, RIGHT_WRITE, 0, "<service> <id> [HOLD duration|CRASHED|STOPPING]",
+    {"DEREGISTER", 3, 7, RIGHT_WRITE, 0, "<service> <id> [HOLD duration|CRASHED] [HOLDER name]",
      "removes an instance; HOLD blocks re-registration of the id; CRASHED raises an alert", command_deregister},
-    {"DRAIN", 3, 4, RIGHT_WRITE, 0, "<service> <id> [OFF|STOPPING]",
+    {"DRAIN", 3, 5, RIGHT_WRITE, 0, "<service> <id> [OFF|HOLDER name]",
      "removes an instance from DNS responses; returns the seconds until it is safe to stop", command_drain},
     {"OVERRIDE", 1, 8, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
      "[<service> [<id> [WEIGHT n] [PRIORITY n] [FORCE] | ANSWER mode [FORCE] | [<id>] RESET]]",

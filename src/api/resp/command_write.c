@@ -130,6 +130,11 @@ static bool names_external_node(const struct spec_input *in)
     return false;
 }
 
+static const struct node_list *nodes_of(const struct command_call *call)
+{
+    return call->server->cluster != NULL ? call->server->cluster->nodes : NULL;
+}
+
 /* REGISTER <service> <address> <port> [options]: builds the instance spec and returns COMMAND_EVENT, whose event holds
  * a reference to it, or writes an error reply. SESSION ties the instance to this connection. */
 enum command_outcome command_register(struct command_call *call)
@@ -144,6 +149,8 @@ enum command_outcome command_register(struct command_call *call)
         return COMMAND_REPLIED;
     if (!parse_lease(call, &args))
         return COMMAND_REPLIED;
+    if (args.in.holder != NULL && !nodes_may_use(nodes_of(call), FEATURE_HOLDER))
+        return command_fail(call, ERR_BLOCKED, "HOLDER needs version 1.1 on every node");
     args.in.author = access_author(&call->client->access, args.in.author, author);
     /* These would let a client aim checks at the loopback interface of another host, or pose as another client. */
     bool names_node = args.in.node != NULL && args.in.node[0] != '\0';
@@ -173,54 +180,62 @@ static void init_event(struct command_call *call, enum event_type type)
     call->event.actor = &call->client->access.actor;
 }
 
-/* RENEW <service> <id>: prepares the event that extends an instance's lease. The caller submits it and replies. */
+/* Moves a final "HOLDER name" into the event, and returns the number of arguments that remain. */
+static size_t take_holder(struct command_call *call)
+{
+    if (call->argc < 5 || !command_is(&call->argv[call->argc - 2], "HOLDER"))
+        return call->argc;
+    call->event.holder = call->argv[call->argc - 1].text;
+    return call->argc - 2;
+}
+
+/* RENEW <service> <id> [HOLDER name]: prepares the event that extends a lease. The caller submits it and replies. */
 enum command_outcome command_renew(struct command_call *call)
 {
     init_event(call, EVENT_RENEW);
+    if (take_holder(call) > 3)
+        return command_bad_arg(call, 3, "HOLDER and a name");
     return COMMAND_EVENT;
 }
 
-/* DEREGISTER <service> <id> [HOLD duration | CRASHED | STOPPING]: prepares the event. HOLD blocks re-registration of
- * the ID for that time. CRASHED makes the removal a failure. STOPPING spares a successor's registration. */
+/* DEREGISTER <service> <id> [HOLD duration | CRASHED] [HOLDER name]: prepares the event. HOLD blocks re-registration
+ * of the ID for that time. CRASHED makes the removal a failure. */
 enum command_outcome command_deregister(struct command_call *call)
 {
     uint64_t hold_max_ms = call->server->options->lease_max_ms;
     uint64_t hold_ms = 0;
     char max_text[DURATION_TEXT_MAX];
 
-    bool has_crashed = call->argc > 3 && command_is(&call->argv[3], "CRASHED");
-    bool is_stopping = call->argc > 3 && command_is(&call->argv[3], "STOPPING");
-    bool has_flag = has_crashed || is_stopping;
-    if (has_flag && call->argc > 4)
-        return command_fail(call, ERR_BADARG, "argument 4: %s takes no value", has_crashed ? "CRASHED" : "STOPPING");
-    if (call->argc > 3 && !has_flag) {
+    init_event(call, EVENT_DEREGISTER);
+    size_t argc = take_holder(call);
+    bool has_crashed = argc > 3 && command_is(&call->argv[3], "CRASHED");
+    if (has_crashed && argc > 4)
+        return command_fail(call, ERR_BADARG, "argument 4: CRASHED takes no value");
+    if (argc > 5)
+        return command_bad_arg(call, 5, "HOLDER and a name");
+    if (argc > 3 && !has_crashed) {
         if (!command_is(&call->argv[3], "HOLD"))
-            return command_bad_arg(call, 3, "HOLD, CRASHED or STOPPING");
-        if (call->argc == 4)
+            return command_bad_arg(call, 3, "HOLD, CRASHED, or HOLDER and a name");
+        if (argc == 4)
             return command_fail(call, ERR_BADARG, "argument 3: HOLD requires a value: HOLD duration");
         int rc = duration_parse(call->argv[4].text, &hold_ms);
         if (rc != 0 || hold_ms > hold_max_ms)
             return command_fail(call, ERR_BADARG, "HOLD \"%.*s\" must be a duration of at most %s", QUOTED_MAX,
                                 call->argv[4].text, duration_format(hold_max_ms, max_text));
     }
-    init_event(call, EVENT_DEREGISTER);
     call->event.u.deregister.hold_ms = hold_ms;
     call->event.u.deregister.has_crashed = has_crashed;
-    call->event.u.deregister.is_stopping = is_stopping;
     return COMMAND_EVENT;
 }
 
-/* DRAIN <service> <id> [OFF | STOPPING]: prepares the event that takes an instance out of DNS responses or, with OFF,
- * ends that. With STOPPING, the next REGISTER ends it too. */
+/* DRAIN <service> <id> [OFF | HOLDER name]: prepares the event that takes an instance out of DNS responses or, with
+ * OFF, ends that. The next REGISTER ends a holder's own drain too. */
 enum command_outcome command_drain(struct command_call *call)
 {
-    bool is_off = call->argc > 3 && command_is(&call->argv[3], "OFF");
-    bool is_stopping = call->argc > 3 && command_is(&call->argv[3], "STOPPING");
-    if (call->argc > 3 && !is_off && !is_stopping)
-        return command_bad_arg(call, 3, "OFF or STOPPING");
     init_event(call, EVENT_DRAIN);
-    call->event.u.drain.off = is_off;
-    call->event.u.drain.is_stopping = is_stopping;
+    call->event.u.drain.off = call->argc == 4 && command_is(&call->argv[3], "OFF");
+    if (!call->event.u.drain.off && take_holder(call) > 3)
+        return command_bad_arg(call, 3, "OFF, or HOLDER and a name");
     return COMMAND_EVENT;
 }
 

@@ -39,11 +39,11 @@ static int keep_registered(struct cli *cli, struct registration *r, struct own_a
 /* Sends one REGISTER, and prints the instance ID and the lease. Returns the exit status. */
 static int register_once(struct cli *cli, const struct registration *r)
 {
-    const char *argv[CLIENT_ARGS_MAX + 4];
+    const char *argv[REGISTRATION_ARGC_MAX];
     struct reply reply;
     struct buf out = {0};
     cli->retries = true;
-    int status = cli_request(cli, argv, registration_argv(r, argv), REPLY_LIST, &reply);
+    int status = cli_request(cli, argv, registration_argv(r, r->holder, argv), REPLY_LIST, &reply);
     if (status == CLI_OK)
         status = cli_expect(&reply, REPLY_LIST, 3);
     if (status != CLI_OK)

@@ -176,6 +176,7 @@ static void collect(struct catalog_scratch *p, const struct reply *map, bool res
         collect_attribute(p, id, reply_field(map, attribute_table[id].name));
     if (reply_field_text(map, "file", NULL) != NULL)
         p->in.source = NULL; /* The server derived it from the file, which does not define a copy of the instance. */
+    p->in.holder = NULL;     /* A restored one would lock out the client that holds the lease by then. */
     collect_check_tags(p, reply_field(map, "check_tags"));
     if (resolves_hosts) { /* These formats describe what is served, not what was registered. */
         collect_attribute(p, ATTRIBUTE_WEIGHT, reply_field(map, "override_weight"));

@@ -88,6 +88,7 @@ struct event {
     enum event_type type;
     uint64_t request;         /* Request ID that is echoed in EFFECT_REPLY, or 0 for no reply. */
     const char *service, *id; /* Unvalidated names from the client. */
+    const char *holder;       /* If set, RENEW, DRAIN and DEREGISTER spare a registration without this HOLDER. */
     const struct actor *actor;
     bool is_proxied; /* RENEW or REPORT from another node; ERR_MOVED unless this node owns the lease. */
     union {
@@ -105,12 +106,10 @@ struct event {
         struct {
             uint64_t hold_ms;
             bool has_crashed;
-            bool is_stopping; /* Removes only an instance with DRAIN_STOPPING. */
         } deregister;
         struct {
-            bool off;         /* Ends both kinds of drain. */
-            bool is_stopping; /* Starts DRAIN_STOPPING instead of DRAIN_PLAIN. */
-        } drain;
+            bool off; /* Ends both kinds of drain. */
+        } drain;      /* With a holder, it starts DRAIN_STOPPING instead of DRAIN_PLAIN. */
         struct check_report report;
         struct {
             uint16_t check; /* Index into the instance's checks. */

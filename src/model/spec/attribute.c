@@ -295,6 +295,12 @@ bool spec_same_author(const struct instance_spec *a, const struct instance_spec 
     return is_same_attribute(a, b, ATTRIBUTE_AUTHOR);
 }
 
+/* Returns whether the attribute is about the client that keeps the instance registered, and not about the instance. */
+static bool describes_lease(enum attribute_id id)
+{
+    return id == ATTRIBUTE_RENEW_TIMEOUT || id == ATTRIBUTE_SOURCE || id == ATTRIBUTE_HOLDER;
+}
+
 /* Every repeated REGISTER runs this. Unrolling the loop and inlining resolves each row of the table at compile time. */
 __attribute__((flatten)) bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b)
 {
@@ -304,26 +310,28 @@ __attribute__((flatten)) bool spec_equal_except_lease(const struct instance_spec
         return false;
 #pragma GCC unroll 32
     ATTRIBUTE_FOREACH (id) {
-        bool describes_client = id == ATTRIBUTE_AUTHOR || id == ATTRIBUTE_RENEW_TIMEOUT || id == ATTRIBUTE_SOURCE;
+        bool describes_client = id == ATTRIBUTE_AUTHOR || describes_lease(id);
         if (!describes_client && !is_same_attribute(a, b, id))
             return false;
     }
     return true;
 }
 
-/* Compares the lease duration, RENEW_TIMEOUT and SOURCE. */
-static bool is_same_lease_and_source(const struct instance_spec *a, const struct instance_spec *b)
+static bool is_same_lease(const struct instance_spec *a, const struct instance_spec *b)
 {
     if (a->lease_ms != b->lease_ms)
         return false;
     if (!a->has_extra && !b->has_extra)
         return true;
-    return is_same_attribute(a, b, ATTRIBUTE_RENEW_TIMEOUT) && is_same_attribute(a, b, ATTRIBUTE_SOURCE);
+    ATTRIBUTE_FOREACH (id)
+        if (describes_lease(id) && !is_same_attribute(a, b, id))
+            return false;
+    return true;
 }
 
 bool spec_equal(const struct instance_spec *a, const struct instance_spec *b)
 {
-    return is_same_lease_and_source(a, b) && spec_same_author(a, b) && spec_equal_except_lease(a, b);
+    return is_same_lease(a, b) && spec_same_author(a, b) && spec_equal_except_lease(a, b);
 }
 
 bool spec_same_endpoint(const struct instance_spec *a, const struct instance_spec *b)

@@ -13,6 +13,7 @@
 
 #define RENEW_TIMEOUT_DEFAULT "10" /* seconds; for the clients that keep renewing */
 #define SOURCE_MAX            200  /* bytes */
+#define HOLDER_MAX            64   /* bytes */
 
 /* ONE defines a single value, and MANY a repeatable one. The columns are:
  *
@@ -56,7 +57,10 @@
     ONE(OWN_ADDRESS, own_address, "OWN_ADDRESS", "own-address", NULL, \
         "if bound, be critical while the node lacks the address (default: set by the server)", .type = ATTR_FLAG) \
     ONE(SOURCE, source, "SOURCE text", "source", "TEXT", "what defines the instance; it is only shown to operators", \
-        .type = ATTR_STRING, .max = SOURCE_MAX)
+        .type = ATTR_STRING, .max = SOURCE_MAX) \
+    ONE(HOLDER, holder, "HOLDER name", "holder", "NAME", \
+        "identifies the client that renews the lease (default: a unique name for run and --keep)", \
+        .type = ATTR_STRING, .max = HOLDER_MAX)
 
 /* All options of REGISTER. ID, TTL and SESSION are parsed like attributes, but each interface treats them specially. */
 #define REGISTER_OPTIONS(ONE, MANY) \
@@ -102,7 +106,7 @@ const char *attribute_text(const struct instance_spec *d, enum attribute_id id);
 /* Returns a number, or its default if it is not set. A flag is 0 or 1. */
 uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 
-/* Starts the SOURCE of an instance that the agent has drained without DRAIN STOPPING. A later agent ends that drain. */
+/* Starts the SOURCE of an instance that the agent has drained without HOLDER. A later agent ends that drain. */
 #define SOURCE_STOPPING "stopping "
 /* Returns a SOURCE without that prefix, such as "container web1 on app1". The result points into `source`. */
 const char *attribute_source_origin(const char *source);

@@ -17,7 +17,7 @@
 /* The value of each feature is the level that it needs. */
 enum feature {
     FEATURE_REPORT_FAILURE = FEATURE_LEVEL_1_1, /* REPORT takes FAILURE and PUBLIC. */
-    FEATURE_STOPPING = FEATURE_LEVEL_1_1,       /* DRAIN and DEREGISTER take STOPPING. */
+    FEATURE_HOLDER = FEATURE_LEVEL_1_1,         /* REGISTER, RENEW, DRAIN and DEREGISTER take HOLDER. */
 };
 
 #endif

@@ -160,7 +160,7 @@ struct instance_spec *spec_ref(struct instance_spec *d);
 void spec_unref(struct instance_spec *d); /* Frees the spec with its last reference. Accepts NULL. */
 /* Compares all fields except the check tags. The order of list items is significant. */
 bool spec_equal(const struct instance_spec *a, const struct instance_spec *b);
-/* Like spec_equal, but also disregards the lease duration, RENEW_TIMEOUT, SOURCE and the author. */
+/* Like spec_equal, but also disregards the lease duration, RENEW_TIMEOUT, SOURCE, HOLDER and the author. */
 bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b);
 bool spec_is_imported(const struct instance_spec *d); /* True if the metadata includes META_ETCD_KEY. */
 /* Returns the cluster node on whose host the instance is known to run, or NULL. That is known for an instance that is

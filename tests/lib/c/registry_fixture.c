@@ -394,17 +394,15 @@ static void do_write(struct registry_fixture *w, const struct words *a)
     struct event ev = {.type = EVENT_RENEW, .request = ++w->next_request, .service = a->at[1], .id = a->at[2]};
     ev.actor = script_actor(w, a);
     ev.is_proxied = strcmp(a->at[a->n - 1], "passed") == 0;
-    bool is_stopping = strcmp(a->at[a->n - 1], "stopping") == 0;
+    ev.holder = script_option(a, "holder", 0);
     must(a->n >= 3);
     if (strcmp(name, "deregister") == 0) {
         const char *hold = script_option(a, "hold", 0);
         ev.type = EVENT_DEREGISTER;
         ev.u.deregister.hold_ms = hold != NULL ? script_ms(hold) : 0;
-        ev.u.deregister.is_stopping = is_stopping;
     } else if (strcmp(name, "drain") == 0 || strcmp(name, "undrain") == 0) {
         ev.type = EVENT_DRAIN;
         ev.u.drain.off = name[0] == 'u';
-        ev.u.drain.is_stopping = is_stopping;
     } else if (strcmp(name, "report") == 0) {
         must(a->n >= 4);
         ev.type = EVENT_REPORT;

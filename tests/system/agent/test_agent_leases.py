@@ -119,6 +119,17 @@ def test_hosts_with_the_same_file_and_name_do_not_collide(server, start_agent, f
     wait_served(s, "web", "127.0.0.3")
 
 
+def test_another_clients_registration_is_not_renewed(server, start_agent, files):
+    s = server()
+    put(files, "web.json", WEB)
+    agent = start_agent(s)
+    [own] = wait_states(s, "web", "passing")
+    s.call("REGISTER", "web", "127.0.0.9", 80, "ID", own["id"], "TTL", "5s")
+    s.wait_log("event=expired service=web")
+    wait_served(s, "web", "127.0.0.2")
+    assert agent.log().count("another client has registered") == 1
+
+
 def test_a_silent_agent_is_treated_like_a_silent_rollcall_run(server, start_agent, files, tmp_path):
     """Its instances leave DNS after the renew timeout if others remain, and return only with new results."""
     s = server()

@@ -1,4 +1,4 @@
-"""A client's own drain ends when its successor starts. An operator's drain stays."""
+"""A client's own drain ends when its successor starts, and it leaves that successor alone. An operator's drain stays."""
 
 import contextlib
 import json
@@ -42,6 +42,12 @@ def stored(server):
 
 def n_served(s):
     return len(s.query_records(s.name("web"), "SRV", tcp=True))
+
+
+def current_nodes(cluster):
+    nodes = cluster(nodes=2).nodes
+    wait_until(lambda: all(pairs(node.call("HELLO"))["feature_level"] > 0 for node in nodes))
+    return nodes
 
 
 def begin_stop(s, cli, id="a"):
@@ -108,6 +114,50 @@ def test_successor_starts_during_the_drain(server, start, has_operator):
     assert "event=deregistered" not in s.log()
 
 
+@pytest.mark.parametrize("nodes", [1, 2])
+@pytest.mark.parametrize("keep", [False, True])
+def test_successor_starts_before_the_drain(server, cluster, start, nodes, keep):
+    servers = [server()] if nodes == 1 else current_nodes(cluster)
+    old = start(servers[0], keep=keep)
+    start(servers[-1])
+    revision = instance(servers[-1], "web", "a")["revision"]
+    wait_until(lambda: "another client has registered" in old.stderr(), what="the predecessor says so")
+    old.signal(signal.SIGTERM)
+    assert old.end() == 0
+    assert [(i["state"], i["revision"]) for i in listed(servers[0], "web", "CONSISTENT")] == [("passing", revision)]
+
+
+def test_predecessor_returns_after_a_failed_successor(server, start):
+    s = server()
+    old = start(s)
+    holder = instance(s, "web", "a")["holder"]
+    new = start(s, keep=True)
+    wait_until(lambda: "another client has registered" in old.stderr())
+    assert new.end(signal.SIGTERM) == 0
+    wait_until(lambda: [i["holder"] for i in listed(s, "web")] == [holder])
+
+
+def test_foreign_address_is_not_renewed(server, start):
+    s = server()
+    start(s)
+    s.call("REGISTER", "web", "127.0.0.9", 80, "ID", "a", "TTL", "5s")
+    s.wait_log("event=expired service=web")
+    wait_until(lambda: s.query_records(s.name("web"), "A") == [ADDRESS])
+
+
+def test_amendment_and_restore_keep_the_holder(server, start):
+    s = server()
+    old = start(s, keep=True)
+    s.cli("backup", s.path("backup.json"))
+    old.end(signal.SIGKILL)
+    start(s)
+    holder = instance(s, "web", "a")["holder"]
+    s.cli("register", "--id", "a", "--tag", "canary", "web", ADDRESS, start.port)
+    assert instance(s, "web", "a")["holder"] == holder
+    s.cli("restore", s.path("backup.json"))
+    assert s.call("RENEW", "web", "a", "HOLDER", holder) > 0
+
+
 def test_instance_of_a_service_file(server, start):
     s = server(files={"web.json": json.dumps({"service": {"name": "web", "id": "a", "address": ADDRESS,
                                                           "port": start.port}})},
@@ -122,8 +172,8 @@ def test_instance_of_a_service_file(server, start):
 
 def test_backup_holds_only_an_operators_drain(server):
     s = server()
-    for id, drains in {"own": [["STOPPING"]], "operator": [[]], "both": [["STOPPING"], []]}.items():
-        s.call("REGISTER", "web", ADDRESS, 80, "ID", id)
+    for id, drains in {"own": [["HOLDER", "h"]], "operator": [[]], "both": [["HOLDER", "h"], []]}.items():
+        s.call("REGISTER", "web", ADDRESS, 80, "ID", id, "HOLDER", "h")
         for words in drains:
             assert s.call("DRAIN", "web", id, *words) == 5
     assert [i["id"] for i in listed(s, "web") if i.get("stopping")] == ["own"]
@@ -135,8 +185,7 @@ def test_backup_holds_only_an_operators_drain(server):
 
 @pytest.mark.parametrize("successor_node", [0, 1])
 def test_cluster(cluster, start, successor_node):
-    c = cluster(nodes=2)
-    wait_until(lambda: all(pairs(node.call("HELLO"))["feature_level"] > 0 for node in c.nodes))
+    c = current_nodes(cluster)
     clients = {id: start(c[0], id) for id in ("killed", "overlapping", "operator")}
     for id, cli in clients.items():
         begin_stop(c[0], cli, id)
@@ -146,6 +195,6 @@ def test_cluster(cluster, start, successor_node):
         start(c[successor_node], id)
     assert clients["overlapping"].end() == clients["operator"].end() == 0
     expected = {"killed": "passing", "overlapping": "passing", "operator": "draining"}
-    for node in c.nodes:
+    for node in c:
         assert {i["id"]: i["state"] for i in listed(node, "web", "CONSISTENT")} == expected
         assert "event=deregistered" not in node.log()

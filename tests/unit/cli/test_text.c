@@ -211,7 +211,7 @@ static void options_build_register_command(void **state)
     const char *words[CLIENT_ARGS_MAX + 4];
     const char *const expected[] = {"REGISTER", "web", "10.0.0.1", "80",      "TAG",      "v2",     "META",
                                     "k",        "v=w", "PORT",     "metrics", "9100/udp", "SESSION"};
-    assert_int_equal(registration_argv(&r, words), 13);
+    assert_int_equal(registration_argv(&r, NULL, words), 13);
     for (size_t i = 0; i < 13; i++)
         assert_string_equal(words[i], expected[i]);
 }

@@ -13,16 +13,10 @@ enum { CHANGES = 0, RENEWAL = 1, OLD_SERVER = 2 };
 static void assert_plan(struct lease *l, int flags, const char *expected)
 {
     static const char *const names[] = {
-        [SEND_REGISTER] = "register",
-        [SEND_RENEW] = "renew",
-        [SEND_FAILURES] = "failures",
-        [SEND_REPORTS] = "reports",
-        [SEND_DRAIN] = "drain",
-        [SEND_DRAIN_STOPPING] = "drain-stopping",
-        [SEND_DRAIN_OFF] = "drain-off",
-        [SEND_DEREGISTER] = "deregister",
-        [SEND_DEREGISTER_STOPPING] = "deregister-stopping",
-        [SEND_DEREGISTER_CRASHED] = "deregister-crashed",
+        [SEND_REGISTER] = "register",     [SEND_RENEW] = "renew",
+        [SEND_FAILURES] = "failures",     [SEND_REPORTS] = "reports",
+        [SEND_DRAIN] = "drain",           [SEND_DRAIN_OFF] = "drain-off",
+        [SEND_DEREGISTER] = "deregister", [SEND_DEREGISTER_CRASHED] = "deregister-crashed",
     };
     struct buf text = {0};
     const struct lease_plan plan = lease_plan(l, (flags & RENEWAL) != 0, (flags & OLD_SERVER) == 0);
@@ -122,8 +116,8 @@ static struct lease stopping(void)
 {
     struct lease l = registered(30);
     l.goal = LEASE_DRAINED;
-    assert_plan(&l, CHANGES, "drain-stopping reports");
-    assert_int_equal(succeed(&l, SEND_DRAIN_STOPPING), OUTCOME_DRAINED);
+    assert_plan(&l, CHANGES, "drain reports");
+    assert_int_equal(succeed(&l, SEND_DRAIN), OUTCOME_DRAINED);
     return l;
 }
 
@@ -133,8 +127,8 @@ static void test_drained_instance_is_never_registered(void **state)
     l.is_registered = false; /* a new connection */
     l.has_new_spec = true;
     assert_plan(&l, CHANGES, "");
-    assert_plan(&l, RENEWAL, "drain-stopping renew reports");
-    (void)reject(&l, SEND_DRAIN_STOPPING, "NOLEASE no instance");
+    assert_plan(&l, RENEWAL, "drain renew reports");
+    (void)reject(&l, SEND_DRAIN, "NOLEASE no instance");
     assert_plan(&l, RENEWAL, "");
 }
 
@@ -151,9 +145,11 @@ static void test_removal(void **state)
 {
     struct lease l = stopping();
     l.goal = LEASE_REMOVED;
-    assert_plan(&l, CHANGES, "deregister-stopping");
+    assert_plan(&l, CHANGES, "deregister");
+    assert_true(l.names_holder);
     assert_plan(&l, CHANGES, "");
     assert_plan(&l, RENEWAL | OLD_SERVER, "deregister");
+    assert_false(l.names_holder);
     l.goal = LEASE_CRASHED;
     assert_plan(&l, CHANGES, "deregister-crashed");
     assert_int_equal(succeed(&l, SEND_DEREGISTER_CRASHED), OUTCOME_REMOVED);
@@ -186,6 +182,27 @@ static void test_old_server_gets_a_plain_drain(void **state)
     assert_plan(&l, RENEWAL, "failures renew reports");
 }
 
+static void test_superseded_lease_waits_for_the_other(void **state)
+{
+    struct lease l = registered(30);
+    assert_int_equal(reject(&l, SEND_RENEW, "BLOCKED x"), OUTCOME_REFUSED);
+    l.has_new_spec = l.has_new_reports = true;
+    assert_plan(&l, CHANGES, "");
+    assert_plan(&l, RENEWAL, "renew");
+    (void)reject(&l, SEND_RENEW, "NOLEASE no instance");
+    assert_plan(&l, CHANGES, "register reports");
+}
+
+static void test_holder_is_registered_after_an_upgrade(void **state)
+{
+    struct lease l = {.service = "web", .goal = LEASE_SERVED};
+    assert_plan(&l, OLD_SERVER, "register reports");
+    (void)grant(&l, 30);
+    assert_plan(&l, RENEWAL | OLD_SERVER, "failures renew reports");
+    assert_plan(&l, RENEWAL, "failures register reports");
+    assert_true(l.names_holder);
+}
+
 static void test_predecessors_instance(void **state)
 {
     struct lease l = {.service = "web", .id = "a", .may_be_on_server = true};
@@ -208,6 +225,8 @@ int main(void)
         cmocka_unit_test(test_removal),
         cmocka_unit_test(test_instance_without_an_id_is_not_removed),
         cmocka_unit_test(test_old_server_gets_a_plain_drain),
+        cmocka_unit_test(test_superseded_lease_waits_for_the_other),
+        cmocka_unit_test(test_holder_is_registered_after_an_upgrade),
         cmocka_unit_test(test_predecessors_instance),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -54,7 +54,7 @@ static int reject(struct registry *r, struct op *op, int code, const char *reaso
 static bool is_renewal(const struct op *op)
 {
     const struct entry *e = op->entry;
-    if (op_resulting_drains(op) != e->pub.drains)
+    if (op_resulting_drains(op) != e->pub.drains || holder_is_superseded(e, op->holder))
         return false;
     if (op->cause == OP_REGISTER)
         return e->pub.state != STATE_LOST && spec_equal(e->pub.spec, op->spec);
@@ -117,7 +117,7 @@ static bool needs_sync(const struct op *op)
     if (op->cause == OP_REGISTER) /* Confirming an identical registration requires an up-to-date replica. */
         return entry_is_registered(e) && is_renewal(op) && !needs_rewrite(op);
     bool is_repeated_drain = op->cause == OP_DRAIN && op_resulting_drains(op) == e->pub.drains;
-    return !entry_is_registered(e) || is_repeated_drain || op_is_superseded(op);
+    return !entry_is_registered(e) || is_repeated_drain || holder_is_superseded(e, op->holder);
 }
 
 /* Recognizes a Consul registration with a loopback check that runs on its owner's host but records no node, because

@@ -5,6 +5,7 @@
 
 #include "base/hash.h"
 #include "base/must.h"
+#include "base/text/cstr.h"
 #include "model/registry/cluster/host.h"
 #include "model/registry/emit.h"
 #include "model/registry/entry.h"
@@ -44,9 +45,10 @@ void op_clear(struct registry *r, struct op *op)
     spec_unref(op->base);
     free(op->note);
     free(op->check);
+    free(op->holder);
     binding_free(r, op->binding);
     op->spec = op->base = NULL;
-    op->note = op->check = NULL;
+    op->note = op->check = op->holder = NULL;
     op->report.note = op->report.check = NULL;
     op->binding = NULL;
     op->request = op->hold_ms = 0;
@@ -97,10 +99,11 @@ uint8_t op_resulting_drains(const struct op *op)
     return drains;
 }
 
-bool op_is_superseded(const struct op *op)
+bool holder_is_superseded(const struct entry *e, const char *holder)
 {
-    bool is_conditional = op->cause == OP_DEREGISTER && op->requested_drain != 0;
-    return is_conditional && (op->entry->pub.drains & op->requested_drain) == 0;
+    if (holder == NULL || !entry_is_registered(e) || e->is_static)
+        return false;
+    return !cstr_equal(attribute_text(e->pub.spec, ATTRIBUTE_HOLDER), holder);
 }
 
 enum change_kind removal_kind(const struct op *op)

@@ -61,7 +61,8 @@ struct op {
     struct instance_spec *base;     /* For REGISTER: see struct event. Holds a reference. */
     uint64_t hold_ms;               /* For DEREGISTER: how long to block re-registration of the ID. */
     bool has_crashed;               /* For DEREGISTER: the removal is a failure. */
-    uint8_t requested_drain;        /* For DRAIN: the one to start, or 0 for OFF. For DEREGISTER: one to require. */
+    uint8_t requested_drain;        /* For DRAIN: the one to start, or 0 for OFF. */
+    char *holder;                   /* Owned. See struct event. */
     struct check_report report;     /* For REPORT. Its strings are the next two. */
     char *note, *check;             /* Owned. The note is sanitized. */
 
@@ -82,8 +83,8 @@ static inline bool entry_has_waiting(const struct entry *e)
 /* Returns the drains that the instance has once `op` is applied. A REGISTER comes from the successor of a stopping
  * client, unless it only amends the current spec. */
 uint8_t op_resulting_drains(const struct op *op);
-/* Returns whether `op` is a DEREGISTER STOPPING that comes too late, because a successor has registered. */
-bool op_is_superseded(const struct op *op);
+/* Returns whether a request names a `holder` (or NULL) whose registration another client has replaced. */
+bool holder_is_superseded(const struct entry *e, const char *holder);
 
 /* Allocates an operation, which the caller owns. Returns 0 or ERR_NOMEM. */
 int op_new(enum op_cause cause, struct entry *e, const struct event *request, struct op **out) MUST_CHECK;

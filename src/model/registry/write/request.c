@@ -38,13 +38,17 @@ static void reply_not_found(struct registry *r, const struct event *ev, struct e
 static int copy_arguments(struct op *op, const struct event *ev)
 {
     op->is_proxied = ev->is_proxied;
+    if (ev->holder != NULL) {
+        op->holder = strdup(ev->holder);
+        if (op->holder == NULL)
+            return ERR_NOMEM;
+    }
     if (ev->type == EVENT_DEREGISTER) {
         op->hold_ms = ev->u.deregister.hold_ms;
         op->has_crashed = ev->u.deregister.has_crashed;
-        op->requested_drain = ev->u.deregister.is_stopping ? DRAIN_STOPPING : 0;
     }
     if (ev->type == EVENT_DRAIN && !ev->u.drain.off)
-        op->requested_drain = ev->u.drain.is_stopping ? DRAIN_STOPPING : DRAIN_PLAIN;
+        op->requested_drain = ev->holder != NULL ? DRAIN_STOPPING : DRAIN_PLAIN;
     if (ev->type != EVENT_REPORT)
         return 0;
     if (ev->u.report.check != NULL) {
@@ -124,7 +128,7 @@ int renew_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
     int rc = effects_reserve(out, 2, 1);
     if (rc != 0)
         return rc;
-    if (e != NULL && can_renew_at_once(r, e)) {
+    if (e != NULL && can_renew_at_once(r, e) && !holder_is_superseded(e, ev->holder)) {
         lease_renew(r, e, false, now_ms, out);
         reply_renewed(r, ev->request, e, out);
         return 0;
@@ -238,6 +242,24 @@ static int reject(struct registry *r, const struct event *ev, const struct err *
     return rc;
 }
 
+static void set_holder(struct spec_input *in, const void *holder)
+{
+    in->holder = holder;
+}
+
+/* Sets op->spec. A REGISTER that names no holder and keeps the address and port only amends the instance, as a restored
+ * backup does. The holder then stays, or it would let the lease expire. Returns 0 or ERR_NOMEM. */
+static int set_spec(struct op *op, struct instance_spec *spec)
+{
+    const struct instance_spec *old = op->entry->pub.spec;
+    bool may_have_holder = old != NULL && old->has_extra;
+    const char *holder = may_have_holder ? attribute_text(old, ATTRIBUTE_HOLDER) : NULL;
+    if (holder != NULL && attribute_count(spec, ATTRIBUTE_HOLDER) == 0 && spec_same_endpoint(old, spec))
+        return spec_edit(spec, set_holder, holder, &op->spec, NULL);
+    op->spec = spec_ref(spec);
+    return 0;
+}
+
 /* Creates the operation for a REGISTER, with its binding to a session if requested, and starts or queues it. Replies
  * with an error if the quota has no room in the queue. Returns 0 or ERR_NOMEM. */
 static int submit(struct registry *r, struct entry *e, const struct event *ev, uint64_t now_ms, struct effects *out)
@@ -247,7 +269,10 @@ static int submit(struct registry *r, struct entry *e, const struct event *ev, u
     int rc = op_new(OP_REGISTER, e, ev, &op);
     if (rc != 0)
         return rc;
-    op->spec = spec_ref(ev->u.reg.spec);
+    if (set_spec(op, ev->u.reg.spec) != 0) {
+        op_free(r, op);
+        return ERR_NOMEM;
+    }
     if (ev->u.reg.base != NULL)
         op->base = spec_ref(ev->u.reg.base);
     op->no_takeover = ev->u.reg.no_takeover;

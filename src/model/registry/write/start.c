@@ -201,7 +201,7 @@ static int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, 
     struct err x;
     if (static_check_write(r, op->entry, &x) != 0)
         return reject(r, op, &x, out);
-    if (entry_is_registered(op->entry) && !op_is_superseded(op)) {
+    if (entry_is_registered(op->entry)) {
         op_persist(r, op, STORE_DELETE, out);
         return 0;
     }
@@ -258,6 +258,22 @@ static int report_start(struct registry *r, struct op *op, uint64_t now_ms, stru
     return 0;
 }
 
+/* Replies to a client whose registration another has replaced, and frees `op`. To that client, its own instance is
+ * already drained and removed. It may register again once the other lease has ended. */
+static int reply_superseded(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
+{
+    struct entry *e = op->entry;
+    if (op->cause == OP_DEREGISTER)
+        reply_ok(r, out, op->request);
+    else if (op->cause == OP_DRAIN)
+        reply_drained(r, op->request, e, now_ms, out);
+    else
+        reply_error(r, out, op->request, e->pub.state == STATE_LOST ? ERR_NOLEASE : ERR_BLOCKED,
+                    "another client has registered the id \"%s\"", e->pub.spec->id);
+    op_free(r, op);
+    return 0;
+}
+
 static int (*const starters[])(struct registry *, struct op *, uint64_t, struct effects *) = {
     [OP_REGISTER] = register_start, [OP_RENEW] = renew_start,   [OP_DEREGISTER] = deregister_start,
     [OP_DRAIN] = drain_start,       [OP_REPORT] = report_start,
@@ -265,5 +281,7 @@ static int (*const starters[])(struct registry *, struct op *, uint64_t, struct 
 
 int request_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
+    if (holder_is_superseded(op->entry, op->holder))
+        return reply_superseded(r, op, now_ms, out);
     return starters[op->cause](r, op, now_ms, out);
 }

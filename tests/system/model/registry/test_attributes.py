@@ -14,7 +14,7 @@ SAMPLES = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG"
            "PORT": ["stats", "9/udp"],
            "CHECK": ["ttl 15s"], "AUTHOR": ["remote:app"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"],
            "NODE": ["n0"], "BOUND": [], "CLIENT": ["10.0.0.9"], "RENEW_TIMEOUT": ["20"], "OWN_ADDRESS": [],
-           "SOURCE": ['container "a\\b" <é> on app1']}
+           "SOURCE": ['container "a\\b" <é> on app1'], "HOLDER": ["h1"]}
 VOLATILE = ("remaining_ms", "registered_ms", "revision", "state", "served", "reason", "reason_text", "address_lost")
 
 
@@ -39,7 +39,7 @@ def test_attributes_survive_restart_backup_and_update(server):
     register(s)
     everything = listed(s)
     for name in SAMPLES:
-        if name != "ID":
+        if name not in ("ID", "HOLDER"):  # An amendment keeps the holder.
             register(s, without=name)
             assert listed(s) != everything, f"{name} is not listed, or omitting it has no effect"
     register(s)
@@ -48,7 +48,7 @@ def test_attributes_survive_restart_backup_and_update(server):
     assert listed(s) == everything, "a restart changed an attribute"
     s.cli("backup", s.path("backup.json"))
     other.cli("restore", s.path("backup.json"))
-    assert listed(other) == everything, "backup and restore changed an attribute"
+    assert listed(other) == {**everything, "holder": None}, "backup and restore changed an attribute"
     check = json.dumps({"Name": "more", "ServiceID": "web:a", "TTL": "20s"}).encode()
     urllib.request.urlopen(urllib.request.Request(f"http://{s.http}/v1/agent/check/register", check, method="PUT"),
                            timeout=20).close()
@@ -84,8 +84,9 @@ def test_service_file(server):
     text = s.cli("export", "--format", "services").stdout
     static = server(files={"web.json": text}, options={"registry.services_dir": "{directory}"})
     imported.cli("import", static.path("web.json"))
-    assert listed(imported) == listed(s)
-    assert listed(static) == {**listed(s), "file": "web.json", "source": "file web.json", "lease_ms": 0}
+    assert listed(imported) == {**listed(s), "holder": None}
+    assert listed(static) == {**listed(s), "file": "web.json", "source": "file web.json", "lease_ms": 0,
+                              "holder": None}
     assert "source" not in static.cli("export", "--format", "services").stdout
 
 
