@@ -1,4 +1,4 @@
-"""A client's own drain ends when its successor starts, and it leaves that successor alone. An operator's drain stays."""
+"""A client's own drain ends when its successor starts, and it spares that successor. An operator's drain stays."""
 
 import contextlib
 import json
