@@ -184,7 +184,7 @@ const char *source_host_address(const struct source *s)
 
 static struct source_group *find_group(const struct source *s, const char *key)
 {
-    MAP_FOR_EACH_HASH (struct source_group, g, &s->groups, node, hash_bytes(key, strlen(key), 0))
+    MAP_FOR_EACH_HASH (struct source_group, g, &s->groups, node, hash_text(key, 0))
         if (strcmp(g->key, key) == 0)
             return g;
     return NULL;
@@ -200,7 +200,7 @@ static struct source_group *get_group(struct source *s, const char *key)
     g->source = s;
     list_init(&g->instances);
     strcpy(g->key, key);
-    map_insert(&s->groups, &g->node, hash_bytes(key, strlen(key), 0));
+    map_insert(&s->groups, &g->node, hash_text(key, 0));
     return g;
 }
 
@@ -407,7 +407,7 @@ void inventory_set_address(struct inventory *v, const char *address)
     if (strcmp(v->host.address, address) == 0)
         return;
     CSTR_COPY(v->host.address, address);
-    uint64_t hash = hash_bytes(address, strlen(address), v->options.identity);
+    uint64_t hash = hash_text(address, v->options.identity);
     for (size_t k = 0; k < AGENT_SUFFIX_LEN; k++, hash /= strlen(digits))
         v->host.suffix[k] = digits[hash % strlen(digits)];
     derive_all(v);

@@ -120,7 +120,8 @@ void local_free(struct local_instance *i)
     free(i);
 }
 
-bool local_runs_check(const struct local_instance *i, size_t k)
+/* Returns whether the agent runs check `k` of the stated spec. */
+static bool local_runs_check(const struct local_instance *i, size_t k)
 {
     enum check_type type = i->stated.spec->more->checks[k].type;
     if (type == CHECK_SCRIPT)
@@ -204,7 +205,7 @@ static void write_id(const char *stated, const char *suffix, char out[INSTANCE_I
         snprintf(out, INSTANCE_ID_MAX + 1, "%.*s-%s", ROOM, stated, suffix);
         return;
     }
-    uint32_t hash = (uint32_t)hash_bytes(stated, strlen(stated), 0);
+    uint32_t hash = (uint32_t)hash_text(stated, 0);
     snprintf(out, INSTANCE_ID_MAX + 1, "%.*s%08" PRIx32 "-%s", ROOM - ID_HASH_LEN, stated, hash, suffix);
 }
 

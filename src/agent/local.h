@@ -31,8 +31,6 @@ void local_free(struct local_instance *i);
 /* Replaces i->registered and i->probed. While the host's address is unknown, only finds the errors that do not depend
  * on it. Returns 0 or an error of spec_new. */
 int local_derive(struct local_instance *i, const struct agent_host *host, struct err *e) MUST_CHECK;
-/* Returns whether the agent runs check `k` of the stated spec. */
-bool local_runs_check(const struct local_instance *i, size_t k);
 /* Returns the index in the stated spec of check `k` of i->probed. */
 size_t local_stated_index(const struct local_instance *i, size_t k);
 

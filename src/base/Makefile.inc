@@ -61,9 +61,9 @@ libbase_io_a_SOURCES = \
 	src/base/io/backoff.h \
 	src/base/io/clock.c \
 	src/base/io/clock.h \
-	src/base/io/timer.h \
 	src/base/io/file.c \
 	src/base/io/file.h \
-	src/base/io/log.c
+	src/base/io/log.c \
+	src/base/io/timer.h
 
 EXTRA_DIST += src/base/embed

@@ -16,7 +16,8 @@ struct buf {
     bool failed;  /* An append exceeded the limit or ran out of memory. Later appends are ignored. */
 };
 
-/* Initializes an empty buffer of at most `limit` bytes, or without a limit if that is 0. Does not allocate. */
+/* Initializes an empty buffer of at most `limit` bytes, or without a limit if that is 0. Does not allocate.
+ * A zeroed struct is such a buffer without a limit, and needs no call. */
 void buf_init(struct buf *b, size_t limit);
 /* Frees the contents. The buffer is then empty and can be used again, with the same limit. */
 void buf_fini(struct buf *b);

@@ -1,7 +1,6 @@
 #include "base/fair.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/hash.h"
 #include "base/minmax.h"
@@ -27,7 +26,7 @@ static struct fair_share *child_get(struct fair_queue *q, struct fair_share *par
 {
     uint64_t hash = ~parent->node.hash; /* Administrators have no name. */
     if (name != NULL)
-        hash = hash_bytes(name, strlen(name), q->seed ^ parent->node.hash);
+        hash = hash_text(name, q->seed ^ parent->node.hash);
     MAP_FOR_EACH_HASH (struct fair_share, s, &q->shares, node, hash)
         if (s->parent == parent) {
             s->refs++;

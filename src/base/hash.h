@@ -27,6 +27,12 @@ static inline uint64_t hash_mix(uint64_t a, uint64_t b)
 /* Hashes `len` bytes without reading past their end. */
 uint64_t hash_bytes(const void *data, size_t len, uint64_t key);
 
+/* Hashes a string without its NUL. */
+static inline uint64_t hash_text(const char *text, uint64_t key)
+{
+    return hash_bytes(text, strlen(text), key);
+}
+
 /* A faster equivalent of hash_bytes for input that is zero-padded to a multiple of HASH_BLOCK. */
 static inline uint64_t hash_padded(const void *data, size_t len, uint64_t key)
 {

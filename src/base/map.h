@@ -2,7 +2,7 @@
  * key type works and an insert never allocates an entry:
  *
  *     struct user { struct map_node node; char name[16]; };
- *     uint64_t h = hash_bytes(name, strlen(name), key);
+ *     uint64_t h = hash_text(name, key);
  *     for (struct map_node *n = map_first(&m, h); n != NULL; n = map_next(n))
  *         if (strcmp(CONTAINER_OF(n, struct user, node)->name, name) == 0) ...
  *     map_insert(&m, &user->node, h);

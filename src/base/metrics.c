@@ -8,6 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
+
 const char *const info_section_names[INFO_SECTIONS] = {"server", "clients", "dns",   "regions", "forward",
                                                        "health", "hosts",   "store", "cluster", "services",
                                                        "import", "export",  "http",  "notify",  "registry"};
@@ -18,7 +20,7 @@ static const char *type_name(const struct metric *row)
     const char *suffix = strrchr(row->name, '_');
     if (row->kind == METRIC_HISTOGRAM)
         return "histogram";
-    if (suffix != NULL && strcmp(suffix, "_total") == 0)
+    if (cstr_equal(suffix, "_total"))
         return "counter";
     return "gauge";
 }
@@ -115,7 +117,7 @@ static void write_info_row(struct metric_sink *sink, const struct metric *row, c
     sink->name = row->field;
     if (row->kind == METRIC_TEXT) {
         const char *const *text = member;
-        metric_field(sink, "", "%s", *text != NULL ? *text : "");
+        metric_field(sink, "", "%s", cstr_or_empty(*text));
     } else if (row->kind != METRIC_NO_MEMBER) {
         metric_field(sink, "", "%" PRIu64, read_number(row, member));
     }

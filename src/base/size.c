@@ -1,14 +1,13 @@
 /* Sizes in the configuration and the token file. */
 #include "base/size.h"
 
-#include <ctype.h>
-
+#include "base/text/ascii.h"
 #include "base/text/number.h"
 
 /* Returns the factor that a suffix stands for, or 1 if `letter` is not a suffix. */
 static uint64_t unit_of(char letter)
 {
-    switch (tolower((unsigned char)letter)) {
+    switch (ascii_to_lower(letter)) {
     case 'k':
         return UINT64_C(1) << 10;
     case 'm':

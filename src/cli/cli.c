@@ -6,6 +6,7 @@
 
 #include "base/io/backoff.h"
 #include "cli/input/suggest.h"
+#include "cli/json.h"
 
 const struct cli_command *cli_find_command(const char *name)
 {
@@ -14,9 +15,9 @@ const struct cli_command *cli_find_command(const char *name)
             return cmd;
     const char *suggestion = suggest_command(name);
     if (suggestion != NULL)
-        (void)cli_fail(CLI_USAGE, "unknown command \"%s\"; did you mean \"%s\"?", name, suggestion);
+        cli_fail(CLI_USAGE, "unknown command \"%s\"; did you mean \"%s\"?", name, suggestion);
     else
-        (void)cli_fail(CLI_USAGE, "unknown command \"%s\"; run `rollcall help` to list the commands", name);
+        cli_fail(CLI_USAGE, "unknown command \"%s\"; run `rollcall help` to list the commands", name);
     return NULL;
 }
 
@@ -130,4 +131,15 @@ void cli_fetch_optional(const struct cli *cli, const char *command, const char *
     if (rc != 0)
         *out = (struct reply){.type = REPLY_NULL};
     client_close(&c);
+}
+
+int cli_print_reply(const struct cli *cli, const struct reply *r,
+                    void (*write_text)(const struct reply *r, struct buf *out))
+{
+    struct buf out = {0};
+    if (cli->is_json)
+        json_value_line(&out, r);
+    else
+        write_text(r, &out);
+    return cli_print(&out);
 }

@@ -22,6 +22,10 @@ int cli_expect(struct reply *r, enum reply_type type, size_t n);
 /* Frees a reply whose form is wrong, prints an error and returns the exit status. */
 int cli_unexpected_reply(struct reply *r);
 
+/* Prints a reply as one line of JSON with --json, and otherwise as the text that `write_text` appends. */
+int cli_print_reply(const struct cli *cli, const struct reply *r,
+                    void (*write_text)(const struct reply *r, struct buf *out));
+
 /* Looks up a command. For an unknown name, prints an error with a suggestion and returns NULL. */
 const struct cli_command *cli_find_command(const char *name);
 

@@ -7,8 +7,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
+#include "base/xalloc.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
 #include "cluster/cluster.h"
@@ -23,44 +25,27 @@ void cluster_summary_init(struct cluster_summary *f)
     *f = (struct cluster_summary){.quota = -1, .compact_s = -1};
 }
 
-static void items_fini(struct info_item_list *list)
-{
-    for (size_t i = 0; i < list->n; i++)
-        free(list->items[i]);
-    free(list->items);
-}
-
 void cluster_summary_fini(struct cluster_summary *f)
 {
-    items_fini(&f->members);
+    for (size_t i = 0; i < f->n_members; i++)
+        free(f->members[i]);
+    free(f->members);
 }
 
-/* Inserts a copy of `value`, keeping the list sorted by its first field, the name. Sets f->failed if memory runs
- * out. */
-static void items_push(struct cluster_summary *f, struct info_item_list *list, const char *value)
+/* Inserts a copy of `value`, keeping the members sorted by their first field, the name. */
+static void add_member(struct cluster_summary *f, const char *value)
 {
-    char **items = reallocarray(list->items, list->n + 1, sizeof(*items));
-    if (items == NULL) {
-        f->failed = true;
-        return;
-    }
-    list->items = items;
-    char *item = strdup(value);
-    if (item == NULL) {
-        f->failed = true;
-        return;
-    }
-    size_t at = list->n++;
-    for (; at > 0 && strcmp(items[at - 1], item) > 0; at--)
-        items[at] = items[at - 1];
-    items[at] = item;
+    f->members = xrealloc(f->members, (f->n_members + 1) * sizeof(*f->members));
+    size_t at = f->n_members++;
+    for (; at > 0 && strcmp(f->members[at - 1], value) > 0; at--)
+        f->members[at] = f->members[at - 1];
+    f->members[at] = xstrdup(value);
 }
 
 /* Returns true if `name` is `kind` followed by a number, such as "node12". */
 static bool is_item(const char *name, const char *kind)
 {
-    size_t len = strlen(kind);
-    return strncmp(name, kind, len) == 0 && name[len] != '\0' && strspn(name + len, "0123456789") == strlen(name + len);
+    return ascii_has_prefix(name, kind) && number_is_digits(name + strlen(kind));
 }
 
 bool cluster_summary_add(struct cluster_summary *f, const char *name, const char *value)
@@ -68,7 +53,7 @@ bool cluster_summary_add(struct cluster_summary *f, const char *name, const char
     if (is_item(name, "node")) /* The reply to NODES replaces these lines. */
         return true;
     if (is_item(name, "member")) {
-        items_push(f, &f->members, value);
+        add_member(f, value);
         return true;
     }
     if (strcmp(name, "etcd_quota") == 0)
@@ -89,7 +74,7 @@ void cluster_summary_parse(struct cluster_summary *f, char *text)
     struct info_line line;
     while (server_info_next(&text, &line))
         if (line.value != NULL)
-            (void)cluster_summary_add(f, line.name, line.value);
+            cluster_summary_add(f, line.name, line.value);
 }
 
 /* ── warnings ── */
@@ -121,8 +106,8 @@ static void warn_member(const struct cluster_summary *f, const char *member,
 
 static bool has_restricted_member(const struct cluster_summary *f)
 {
-    for (size_t i = 0; i < f->members.n; i++)
-        if (info_item_number(f->members.items[i], "restricted") != 0)
+    for (size_t i = 0; i < f->n_members; i++)
+        if (info_item_number(f->members[i], "restricted") != 0)
             return true;
     return false;
 }
@@ -152,8 +137,8 @@ void cluster_summary_warn(const struct cluster_summary *f, void (*callback)(void
     if (has_restricted_member(f))
         callback(arg, "etcd hides its size from [etcd] user, so there will be no warning before it is full; give that "
                       "user the role root");
-    for (size_t i = 0; i < f->members.n; i++)
-        warn_member(f, f->members.items[i], callback, arg);
+    for (size_t i = 0; i < f->n_members; i++)
+        warn_member(f, f->members[i], callback, arg);
 }
 
 /* Calls `callback` for each node whose settings differ from those of the others. `nodes` is the reply to NODES. */
@@ -163,8 +148,7 @@ static void warn_differences(const struct reply *nodes, void (*callback)(void *a
         const struct reply *differences = reply_field(node, "differences");
         if (differences == NULL || differences->n == 0)
             continue;
-        struct buf text;
-        buf_init(&text, 0);
+        struct buf text = {0};
         buf_printf(&text, "node %s differs from node %s in", reply_field_text(node, "name", "?"),
                    reply_field_text(node, "differs_from", "?"));
         for (size_t i = 0; i < differences->n; i++)
@@ -236,8 +220,8 @@ static void write_members(const struct cluster_summary *f, struct buf *out)
     char text[INFO_ITEM_TEXT_MAX];
     struct screen_table t;
     screen_table_begin(&t, headers, false);
-    for (size_t i = 0; i < f->members.n; i++) {
-        const char *member = f->members.items[i];
+    for (size_t i = 0; i < f->n_members; i++) {
+        const char *member = f->members[i];
         screen_cell(&t, info_item_text(member, "endpoint", text));
         screen_cell(&t, info_item_text(member, "version", text));
         screen_cell(&t, member_state(member));
@@ -257,14 +241,13 @@ void cluster_summary_write(const struct cluster_summary *f, const struct reply *
 {
     if (nodes->n > 0)
         write_nodes(nodes, out);
-    if (f->members.n > 0)
+    if (f->n_members > 0)
         write_members(f, out);
     size_t before = out->len;
     cluster_summary_warn(f, write_warning, out);
     warn_differences(nodes, write_warning, out);
     if (out->len > before)
         buf_putc(out, '\n');
-    out->failed |= f->failed;
 }
 
 /* ── JSON output ── */
@@ -308,12 +291,11 @@ void cluster_summary_json(const struct cluster_summary *f, const struct reply *n
         json_value(j, &nodes->items[i]);
     json_close(j, ']');
     json_open(j, "members", '[');
-    for (size_t i = 0; i < f->members.n; i++)
-        json_member(j, f->members.items[i]);
+    for (size_t i = 0; i < f->n_members; i++)
+        json_member(j, f->members[i]);
     json_close(j, ']');
     json_open(j, "warnings", '[');
     cluster_summary_warn(f, json_warning, j);
     warn_differences(nodes, json_warning, j);
     json_close(j, ']');
-    j->out->failed |= f->failed;
 }

@@ -10,18 +10,13 @@
 #include "client/reply.h"
 #include "client/server_info.h"
 
-struct info_item_list {
-    char **items; /* owned strings such as "name=a,address=...,instances=12" */
-    size_t n;
-};
-
 struct cluster_summary {
-    struct info_item_list members;
+    char **members; /* owned strings such as "endpoint=...,version=3.5.9" */
+    size_t n_members;
     long long quota, compact_s; /* etcd's quota in bytes and compaction interval; -1 if not reported */
     char compaction_error[INFO_ITEM_TEXT_MAX];
     char relay[INFO_ITEM_TEXT_MAX];     /* the peer through which the node reads etcd, or "" */
     char partition[INFO_ITEM_TEXT_MAX]; /* what the node cannot reach, or "" */
-    bool failed;                        /* out of memory, so the lists are incomplete */
 };
 
 void cluster_summary_init(struct cluster_summary *f);

@@ -58,7 +58,7 @@ static void on_registered(struct keepalive *k, const struct reply *reply)
     bool is_first = k->id[0] == '\0';
     registration_describe(k->registration, reply, k->cli->is_json, is_first ? REGISTERED_FIRST : REGISTERED_AGAIN,
                           &out);
-    (void)screen_print_to(k->messages, &out);
+    screen_print_to(k->messages, &out);
     buf_fini(&out);
     set_unit_status("Registered as", k->lease.id);
     if (is_first) {
@@ -110,7 +110,7 @@ void keepalive_init(struct keepalive *k, struct cli *cli, const struct registrat
 static int retry_later(struct keepalive *k, const char *reason)
 {
     if (strcmp(k->reason, reason) != 0) {
-        (void)cli_fail(CLI_UNREACHABLE, "%s; retrying", reason);
+        cli_fail(CLI_UNREACHABLE, "%s; retrying", reason);
         set_unit_status(was_registered(k) ? "NOT RENEWED:" : "NOT REGISTERED:", reason);
     }
     CSTR_COPY(k->reason, reason);

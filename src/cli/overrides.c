@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "client/cmdline/screen.h"
 
@@ -155,8 +156,7 @@ static void write_value(struct buf *out, const char *value)
         screen_text(out, value);
         return;
     }
-    struct buf quoted;
-    buf_init(&quoted, 0);
+    struct buf quoted = {0};
     buf_json_string(&quoted, value, strlen(value));
     screen_text(out, xbuf_cstr(&quoted));
     buf_fini(&quoted);
@@ -174,7 +174,7 @@ void override_print_event(const struct reply *event, struct buf *out)
     for (size_t i = 0; i < ARRAY_LEN(names); i++) {
         char number[NUMBER_TEXT_SIZE];
         const char *value = reply_field_text(event, names[i], number_field(event, names[i], number));
-        if (value == NULL || value[0] == '\0')
+        if (cstr_is_empty(value))
             continue;
         buf_printf(out, "  %s=", names[i]);
         write_value(out, value);

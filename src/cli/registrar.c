@@ -40,7 +40,7 @@ static int read_all(const char *path, struct buf *out)
 static void print_lines(const char *lines)
 {
     for (const char *at = lines; *at != '\0'; at += strcspn(at, "\n") + 1)
-        (void)cli_fail(CLI_OK, "%.*s", (int)strcspn(at, "\n"), at);
+        cli_fail(CLI_OK, "%.*s", (int)strcspn(at, "\n"), at);
 }
 
 /* Parses `text` into r->file, and replaces the contents of `warnings`. Returns the result of service_file_parse. */
@@ -87,9 +87,8 @@ static int parse_with_default(struct registrar *r, struct buf *text, const char 
  * any error, and returns an exit status. */
 static int parse(struct registrar *r, const char *path, const char *address)
 {
-    struct buf text, warnings;
+    struct buf text, warnings = {0};
     buf_init(&text, FILE_MAX);
-    buf_init(&warnings, 0);
     int status = read_all(path, &text);
     if (status == CLI_OK)
         status = parse_with_default(r, &text, address, &warnings);
@@ -167,7 +166,7 @@ static void report_rejection(struct registrar *r, const struct service_file_item
 {
     r->n_refused++;
     if (r->n_refused <= REPORTED_MAX)
-        (void)cli_fail(CLI_REFUSED, "%s:%u: %s %s: %s", r->label, item->line, item->service, item->spec->id, reason);
+        cli_fail(CLI_REFUSED, "%s:%u: %s %s: %s", r->label, item->line, item->service, item->spec->id, reason);
 }
 
 /* Counts the reply to one REGISTER as a registration or as a rejection, which is printed; both return CLI_OK. An
@@ -199,8 +198,8 @@ static int handle_drain_reply(struct registrar *r, const struct service_file_ite
         return cli_fail(CLI_UNREACHABLE, "invalid reply to DRAIN; check that the server is rollcalld");
     /* This is always printed, because a second `restore` would skip the instance as already registered. */
     r->n_undrained++;
-    (void)cli_fail(CLI_REFUSED, "%s:%u: registered but not drained (run `rollcall drain %s %s`): %s", r->label,
-                   item->line, item->service, item->spec->id, reply->text);
+    cli_fail(CLI_REFUSED, "%s:%u: registered but not drained (run `rollcall drain %s %s`): %s", r->label, item->line,
+             item->service, item->spec->id, reply->text);
     if (reply_is_error(reply, "NOAUTH"))
         return CLI_REFUSED;
     return CLI_OK;
@@ -259,7 +258,7 @@ static void report_rejected_override(struct registrar *r, const struct override 
         return;
     struct buf target = {0};
     override_print_target(o, &target);
-    (void)cli_fail(CLI_REFUSED, "%s: override of %s: %s", r->label, buf_cstr(&target), reason);
+    cli_fail(CLI_REFUSED, "%s: override of %s: %s", r->label, buf_cstr(&target), reason);
     buf_fini(&target);
 }
 
@@ -338,8 +337,8 @@ static void report_unconfirmed_drains(const struct registrar *r, const struct ba
     for (size_t i = 0; i < n; i++) {
         const struct service_file_item *item = batch[i].item;
         if (item->is_draining)
-            (void)cli_fail(CLI_REFUSED, "%s:%u: may be registered but not drained (run `rollcall drain %s %s`)",
-                           r->label, item->line, item->service, item->spec->id);
+            cli_fail(CLI_REFUSED, "%s:%u: may be registered but not drained (run `rollcall drain %s %s`)", r->label,
+                     item->line, item->service, item->spec->id);
     }
 }
 
@@ -395,7 +394,7 @@ int registrar_run(struct registrar *r, struct client *c)
 int registrar_end(const struct registrar *r)
 {
     if (r->n_refused > REPORTED_MAX)
-        (void)cli_fail(CLI_REFUSED, "the server rejected %zu more instances or overrides", r->n_refused - REPORTED_MAX);
+        cli_fail(CLI_REFUSED, "the server rejected %zu more instances or overrides", r->n_refused - REPORTED_MAX);
     if (r->n_refused > 0 || r->n_undrained > 0)
         return CLI_REFUSED;
     return CLI_OK;

@@ -119,8 +119,8 @@ uint32_t registration_renew_timeout_s(const struct registration *r)
 void registration_warn_if_hidden(const struct registration *r)
 {
     if (!service_name_is_in_dns(r->service))
-        (void)cli_fail(CLI_OK, "warning: %s will not resolve, because DNS does not serve a service name with a dot",
-                       r->service);
+        cli_fail(CLI_OK, "warning: %s will not resolve, because DNS does not serve a service name with a dot",
+                 r->service);
 }
 
 void registration_add_renew_timeout(struct registration *r)

@@ -12,7 +12,7 @@
 /* The elements of a frame. A "live" frame has no object. */
 enum { FRAME_TYPE, FRAME_NUMBER, FRAME_OBJECT };
 
-/* Saves the revision to resume from, and passes the frame's object to on_object, whose exit status it returns. Returns
+/* Saves the revision to resume from, and prints the frame's object. Returns the exit status of that, or
  * CLI_OK for a frame without an object, and for a reply that is not a frame. */
 static int handle_frame(struct stream *s, const struct reply *frame)
 {
@@ -26,7 +26,7 @@ static int handle_frame(struct stream *s, const struct reply *frame)
         snprintf(s->from, sizeof(s->from), "%" PRId64, items[FRAME_NUMBER].number);
     if (frame->n <= FRAME_OBJECT || !items[FRAME_OBJECT].is_map)
         return CLI_OK;
-    return s->on_object(s->cli, &items[FRAME_OBJECT]);
+    return cli_print_reply(s->cli, &items[FRAME_OBJECT], s->write_text);
 }
 
 /* Connects and sends WATCH. Returns 0 with the server's reply, or an error of the client. */
@@ -45,7 +45,7 @@ static int send_watch(struct stream *s, struct reply *out, struct err *e)
     return client_call(&s->client, argv, n, out, e);
 }
 
-/* Streams over one connection. Returns the status with which on_object failed, or CLI_UNREACHABLE with `e` set when the
+/* Streams over one connection. Returns the status with which printing failed, or CLI_UNREACHABLE with `e` set when the
  * connection is lost or rejected. After an error reply, the next connection goes to the next server. */
 static int follow(struct stream *s, struct err *e)
 {
@@ -62,7 +62,7 @@ static int follow(struct stream *s, struct err *e)
         if (client_receive_frame(&s->client, &r, e) != 0)
             return CLI_UNREACHABLE;
     }
-    (void)err_set(e, ERR_UNAVAILABLE, "%s", r.text);
+    err_set(e, ERR_UNAVAILABLE, "%s", r.text);
     reply_fini(&r);
     client_failover(&s->client);
     return CLI_UNREACHABLE;
@@ -94,7 +94,7 @@ int stream_run(struct stream *s)
             return cli_fail_err(&e);
         bool is_new_failure = s->has_received || strcmp(e.text, previous.text) != 0;
         if (is_new_failure)
-            (void)cli_fail(status, "%s; reconnecting", e.text);
+            cli_fail(status, "%s; reconnecting", e.text);
         previous = e;
         sleep_ms(backoff_next_ms(&backoff));
     }

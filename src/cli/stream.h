@@ -9,13 +9,13 @@ struct stream {
     const char *argv[3]; /* the WATCH request, without the FROM argument */
     size_t argc;
     char from[24]; /* the last revision received, or "" if none */
-    /* Called with the instance, change or event of each frame. A result other than CLI_OK ends the stream. */
-    int (*on_object)(const struct cli *cli, const struct reply *object);
+    /* Appends the instance, change or event of a frame as text; see cli_print_reply. */
+    void (*write_text)(const struct reply *object, struct buf *out);
     struct client client;
     bool has_received; /* the current connection has received a frame */
 };
 
-/* Passes frames to on_object until that fails, and reconnects with backoff after a lost connection or an error reply.
+/* Prints frames until that fails, and reconnects with backoff after a lost connection or an error reply.
  * Gives up only if the first connection receives no reply other than an error. Prints errors and returns the exit
  * status. */
 int stream_run(struct stream *s);

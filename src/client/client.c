@@ -19,13 +19,15 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "api/resp/version.h"
 #include "base/io/clock.h"
 #include "base/io/file.h"
 #include "base/minmax.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "platform/net/tls.h"
-#include "api/resp/version.h"
 
 #define PASSWORD_MAX 1024
 #define SERVER_MAX   (NI_MAXHOST + 16)
@@ -211,8 +213,7 @@ static void server_at(const char *list, size_t number, char out[SERVER_MAX])
     size_t len = strcspn(list, ",");
     if (len >= SERVER_MAX)
         len = 0;
-    memcpy(out, list, len);
-    out[len] = '\0';
+    cstr_from_bytes(out, list, len);
 }
 
 static bool split_server(const char *server, struct host_port *out)
@@ -225,7 +226,7 @@ static bool split_server(const char *server, struct host_port *out)
 static const char *unix_path_of(const char *server)
 {
     static const char prefix[] = "unix:";
-    if (strncmp(server, prefix, strlen(prefix)) == 0)
+    if (ascii_has_prefix(server, prefix))
         return server + strlen(prefix);
     return server[0] == '/' ? server : NULL;
 }
@@ -574,8 +575,7 @@ int client_receive_head(struct client *c, struct reply *out, size_t *n, struct e
 
 int client_call(struct client *c, const char *const *argv, size_t n, struct reply *out, struct err *e)
 {
-    struct buf request;
-    buf_init(&request, 0);
+    struct buf request = {0};
     client_encode(&request, argv, n);
     int rc = client_send(c, &request, e);
     buf_fini(&request);
@@ -605,9 +605,9 @@ static void address_of(const struct client *c, int (*get)(int fd, struct sockadd
     if (get(c->fd, (struct sockaddr *)&a, &len) != 0)
         return;
     if (a.ss_family == AF_INET)
-        (void)inet_ntop(AF_INET, &((const struct sockaddr_in *)(const void *)&a)->sin_addr, out, CLIENT_ADDRESS_MAX);
+        inet_ntop(AF_INET, &((const struct sockaddr_in *)(const void *)&a)->sin_addr, out, CLIENT_ADDRESS_MAX);
     if (a.ss_family == AF_INET6)
-        (void)inet_ntop(AF_INET6, &((const struct sockaddr_in6 *)(const void *)&a)->sin6_addr, out, CLIENT_ADDRESS_MAX);
+        inet_ntop(AF_INET6, &((const struct sockaddr_in6 *)(const void *)&a)->sin6_addr, out, CLIENT_ADDRESS_MAX);
 }
 
 void client_local_address(const struct client *c, char out[CLIENT_ADDRESS_MAX])

@@ -10,6 +10,7 @@
 
 #include "base/array.h"
 #include "base/minmax.h"
+#include "base/text/ascii.h"
 #include "base/xalloc.h"
 
 #define LINE_MAX_BYTES  65536 /* length limit for a simple string or an error */
@@ -276,7 +277,7 @@ void reply_trim_padding(struct reply *list)
 
 bool reply_is_error(const struct reply *r, const char *code)
 {
-    return r->type == REPLY_ERROR && strncmp(r->text, code, strlen(code)) == 0;
+    return r->type == REPLY_ERROR && ascii_has_prefix(r->text, code);
 }
 
 bool reply_is_unavailable(const struct reply *r)

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 
 #define LINE_ENDS "\r\n"
@@ -52,7 +53,7 @@ bool server_info_field(const char *info, const char *name, char *out, size_t cap
     out[0] = '\0';
     if (value == NULL)
         return false;
-    snprintf(out, cap, "%.*s", (int)strcspn(value, LINE_ENDS), value);
+    cstr_copy_until(out, cap, value, LINE_ENDS);
     return true;
 }
 

@@ -17,7 +17,7 @@
 static const char *variable(const char *name)
 {
     const char *value = getenv(name);
-    if (value == NULL || value[0] == '\0')
+    if (cstr_is_empty(value))
         return NULL;
     return value;
 }

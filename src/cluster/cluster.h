@@ -152,6 +152,12 @@ struct cluster_node {
     uint64_t n_instances; /* Number of instances that the node owns. */
 };
 
+/* What the shared store has done since startup. */
+struct cluster_counters {
+    uint64_t writes, transactions, conflicts, unknown_outcomes, refused;
+    uint64_t proxied, taken_over, adopted, resyncs, repaired;
+};
+
 /* Current state and counters of this node, as filled in by cluster_status(). */
 struct cluster_status {
     bool is_fresh, is_stale;
@@ -159,8 +165,8 @@ struct cluster_status {
     bool is_full;               /* etcd rejects writes for lack of space. */
     uint64_t age_ms;            /* Age of the replica, or UINT64_MAX if etcd has not confirmed it yet. */
     int64_t etcd_revision, lag; /* Latest known revision; revisions that the replica is behind. */
-    uint64_t writes, transactions, conflicts, unknown_outcomes, refused; /* Counters since startup. */
-    uint64_t proxied, taken_over, adopted, resyncs, repaired, confirmations, refuted;
+    struct cluster_counters counts;
+    uint64_t confirmations, refuted;     /* Counters since startup. */
     char partition[ERR_TEXT_MAX];        /* Names a node or instance that this node alone cannot reach, or is "". */
     const char *leader;                  /* Name of the leader, or NULL if there is none. */
     const char *relay;                   /* Name of the peer through which this node reads etcd, or NULL. */

@@ -157,5 +157,5 @@ size_t context_key(const struct cluster_context *ctx, const char *name, const ch
 
 uint64_t context_hash(const struct cluster_context *ctx, const char *name)
 {
-    return hash_bytes(name, strlen(name), ctx->options.seed);
+    return hash_text(name, ctx->options.seed);
 }

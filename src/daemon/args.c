@@ -4,13 +4,13 @@
 
 #include "daemon/args.h"
 
-#include <ctype.h>
 #include <getopt.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "base/text/ascii.h"
 #include "base/text/number.h"
 #include "daemon/schema.h"
 
@@ -121,7 +121,7 @@ static int add_variable(struct options *o, const char *variable, struct err *e)
         return err_set(e, ERR_BADARG, "invalid variable %.*s: expected " OPTIONS_ENV_PREFIX "SECTION_KEY",
                        (int)strcspn(variable, "="), variable);
     for (size_t i = 0; i < len; i++)
-        key[i] = (char)tolower((unsigned char)name[i]);
+        key[i] = ascii_to_lower(name[i]);
     key[dot] = '.';
     o->has_variables = true;
     return add_override(o, key, len, name + len + 1, e);
@@ -221,7 +221,7 @@ static void getopt_tables(struct option longs[ROWS + 1], char shorts[SHORTS_SIZE
 static int read_environment(struct options *o, struct err *e)
 {
     for (char **variable = environ; *variable != NULL; variable++) {
-        if (strncmp(*variable, OPTIONS_ENV_PREFIX, strlen(OPTIONS_ENV_PREFIX)) != 0)
+        if (!ascii_has_prefix(*variable, OPTIONS_ENV_PREFIX))
             continue;
         int rc = add_variable(o, *variable, e);
         if (rc != 0)

@@ -8,21 +8,22 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/array.h"
-#include "cluster/io/module.h"
-#include "daemon/schema.h"
-#include "daemon/server.h"
-#include "control/etcdsync/io/module.h"
-#include "api/http/native/native.h"
 #include "api/http/io/server.h"
 #include "api/http/manual.h"
-#include "nameserver/workers/worker.h"
+#include "api/http/native/native.h"
+#include "api/resp/io/server.h"
+#include "base/array.h"
+#include "base/text/ascii.h"
+#include "cluster/io/module.h"
+#include "control/etcdsync/io/module.h"
 #include "control/notify/certificates.h"
 #include "control/notify/notify.h"
-#include "api/resp/io/server.h"
-#include "nameserver/querylog/io/module.h"
 #include "control/servicefile/io/module.h"
 #include "control/store/metrics.h"
+#include "daemon/schema.h"
+#include "daemon/server.h"
+#include "nameserver/querylog/io/module.h"
+#include "nameserver/workers/worker.h"
 
 /* In the order of the INFO sections. */
 static const struct metric_table *const metric_tables[] = {
@@ -70,7 +71,7 @@ static int write_text(struct buf *text)
 static const struct doc_block *block_starting_at(const char *line)
 {
     for (size_t i = 0; i < ARRAY_LEN(blocks); i++)
-        if (strncmp(line, blocks[i].begin, strlen(blocks[i].begin)) == 0)
+        if (ascii_has_prefix(line, blocks[i].begin))
             return &blocks[i];
     return NULL;
 }
@@ -83,7 +84,7 @@ static int splice_page(FILE *page, struct buf *text)
     const struct doc_block *inside = NULL;
     bool has_block = false;
     while (fgets(line, sizeof(line), page) != NULL) {
-        if (inside != NULL && strncmp(line, inside->end, strlen(inside->end)) != 0)
+        if (inside != NULL && !ascii_has_prefix(line, inside->end))
             continue; /* Skip the old contents. */
         fputs(line, stdout);
         inside = block_starting_at(line);
@@ -116,9 +117,8 @@ static int write_page(const char *path, struct buf *text)
 
 int main(int argc, char **argv)
 {
-    struct buf text;
+    struct buf text = {0};
     int status = 2;
-    buf_init(&text, 0);
     if (argc == 2 && strcmp(argv[1], "sample") == 0) {
         config_write_sample(&daemon_schema, &text);
         status = write_text(&text);

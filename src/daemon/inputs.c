@@ -13,13 +13,14 @@
 #include <unistd.h>
 
 #include "base/hash.h"
+#include "base/text/cstr.h"
+#include "control/health/options.h"
+#include "control/notify/options.h"
+#include "daemon/server.h"
 #include "platform/config/digest.h"
 #include "platform/config/io/file.h"
 #include "platform/config/shared.h"
-#include "daemon/server.h"
-#include "control/health/options.h"
 #include "platform/net/tls.h"
-#include "control/notify/options.h"
 #include "platform/sys/exec_table.h"
 #include "platform/sys/privileges.h"
 #include "platform/sys/secret.h"
@@ -36,7 +37,7 @@ static int load_tokens(struct config *c, struct access_tokens **out, struct err 
         rc = secret_load(from.path, "tokens", TOKEN_FILE_MAX, true, &text, &from.len, e);
     c->access.tokens_hash = digest_of_lines(text);
     if (password != NULL) /* It may start with a #. */
-        c->access.password_hash = hash_bytes(password, strlen(password), 0);
+        c->access.password_hash = hash_text(password, 0);
     from.text = text;
     from.password = password;
     bool has_access_control = text != NULL || password != NULL || from.anonymous != NULL;
@@ -136,7 +137,7 @@ int inputs_load(const struct config_source *src, struct inputs **out, struct err
 static int check_program(const char *command, struct err *e)
 {
     char path[PATH_MAX];
-    snprintf(path, sizeof(path), "%.*s", (int)strcspn(command, " \t"), command);
+    CSTR_COPY_UNTIL(path, command, " \t");
     if (access(path, X_OK) == 0)
         return 0;
     int rc = err_set(e, ERR_IO, "command %s: %s", path, strerror(errno));

@@ -9,11 +9,12 @@
 #include <unistd.h>
 
 #include "base/log.h"
-#include "platform/config/io/file.h"
+#include "base/text/ascii.h"
+#include "control/servicefile/io/module.h"
 #include "daemon/args.h"
 #include "daemon/inputs.h"
 #include "daemon/server.h"
-#include "control/servicefile/io/module.h"
+#include "platform/config/io/file.h"
 #include "platform/sys/daemonize.h"
 
 #define LAST_LINES_MS 500
@@ -153,12 +154,11 @@ static int show_config(struct options *o)
 {
     struct config *c;
     struct err e;
-    struct buf text;
+    struct buf text = {0};
     use_default_file(o);
     o->source.may_lack_regions = true; /* The shared settings are left out, since they hold secrets. */
     if (config_load(&o->source, &c, &e) != 0)
         return report_failure(&e);
-    buf_init(&text, 0);
     config_write_settings(c, &text);
     fputs(buf_cstr(&text), stdout);
     int status = text.failed ? EXIT_FAILURE : EXIT_SUCCESS;
@@ -206,7 +206,7 @@ static int test_or_run(struct options *o)
     if (rc != 0 || o->action != OPTIONS_RUN)
         shared_text_free(copy);
     if (rc != 0) {
-        if (o->has_variables && strncmp(e.text, "-o", 2) == 0)
+        if (o->has_variables && ascii_has_prefix(e.text, "-o"))
             print_error("note: the " OPTIONS_ENV_PREFIX "* environment variables count as -o options");
         return report_failure(&e);
     }

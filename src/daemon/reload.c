@@ -34,8 +34,7 @@ static int apply_or_roll_back(struct server *s, struct inputs *next, struct err 
 /* Logs the options that differ from the startup configuration but cannot change without a restart. */
 static void warn_if_restart_needed(const struct config *initial, const struct config *next)
 {
-    struct buf options;
-    buf_init(&options, 0);
+    struct buf options = {0};
     config_fixed_changes(initial, next, &options);
     if (options.len > 0)
         log_event(LOG_LEVEL_WARN, "restart_needed", "options", buf_cstr(&options), NULL);
@@ -74,7 +73,7 @@ int server_reload(struct server *s, struct err *e)
 {
     sd_notify_reloading();
     s->shared.may_differ = true; /* The files may now suit shared settings that this node has failed to apply. */
-    (void)server_shared_update(s);
+    server_shared_update(s);
     int rc = server_read_and_apply(s, e);
     if (rc == 0) {
         s->pending_reloads++; /* server_reload_tick reports it. */

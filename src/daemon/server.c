@@ -46,7 +46,7 @@ static void on_module_event(void *arg, enum module_event event)
     if (event == MODULE_SELF_CHECK)
         server_shared_self_check(s);
     if (event == MODULE_SYNCED) {
-        (void)server_shared_update(s); /* before the modules start to accept requests */
+        server_shared_update(s); /* before the modules start to accept requests */
         server_restore_health(s);
         s->tokens.is_outdated = true;
         server_tokens_update(s);
@@ -132,7 +132,7 @@ static void on_iteration_begin(void *arg)
 {
     struct server *s = arg;
     modules_emit(&s->modules, MODULE_BEGIN);
-    (void)server_shared_update(s); /* A cluster node has just received its updates, and has published none. */
+    server_shared_update(s); /* A cluster node has just received its updates, and has published none. */
 }
 
 /* Called at the end of each event loop iteration. Runs the core between the modules' phases, advances any reload or
@@ -407,7 +407,7 @@ static int restore_registry(struct server *s, struct err *e)
     rc = modules_start(s, MODULE_STAGE_RESTORED, e);
     if (rc != 0)
         return rc;
-    (void)server_shared_update(s);
+    server_shared_update(s);
     if (modules_status(&s->modules).is_syncing)
         answer_db_set_view(s->answer_db, VIEW_NONE); /* SERVFAIL, because clients would cache a premature NXDOMAIN */
     else
@@ -495,8 +495,7 @@ bool server_join(struct server *s)
 /* Writes the listening addresses and the PID as JSON to the --ready-fd descriptor, and closes it. */
 static void write_ready_fd(const struct server *s, int fd)
 {
-    struct buf text;
-    buf_init(&text, 0);
+    struct buf text = {0};
     struct json j = json_begin(&text, false);
     json_open(&j, NULL, '{');
     sockets_json(&j, "dns", s->sockets.dns, s->sockets.n_dns);
@@ -514,10 +513,7 @@ static void write_ready_fd(const struct server *s, int fd)
 
 void server_report_ready(const struct server *s, int fd)
 {
-    struct buf dns, registry, http;
-    buf_init(&dns, 0);
-    buf_init(&registry, 0);
-    buf_init(&http, 0);
+    struct buf dns = {0}, registry = {0}, http = {0};
     sockets_text(s->sockets.dns, s->sockets.n_dns, &dns);
     sockets_text(s->sockets.registry.at, s->sockets.registry.n, &registry);
     sockets_text(s->sockets.http.at, s->sockets.http.n, &http);

@@ -9,8 +9,10 @@
 
 #include "base/log.h"
 #include "base/minmax.h"
-#include "daemon/server.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "control/notify/io/module.h"
+#include "daemon/server.h"
 
 int shared_text_new(const struct config_schema *schema, const struct registry_setting *setting,
                     struct shared_text **out, struct err *e)
@@ -90,7 +92,7 @@ static bool must_wait_for_store(const struct server *s)
     struct shared_version version;
     if (!s->node.role->is_joining)
         return false;
-    (void)registry_shared_config(s->registry, &version);
+    registry_shared_config(s->registry, &version);
     return s->shared.applied != NULL && version.time_us <= applied_version(&s->shared).time_us;
 }
 
@@ -157,7 +159,7 @@ bool server_shared_update(struct server *s)
         return true;
     }
     shared->failed_version = version.number;
-    (void)err_set(&shared->error, rc, "%s", e.text);
+    err_set(&shared->error, rc, "%s", e.text);
     log_event(LOG_LEVEL_ERROR, "shared_settings_failed", "version", LOG_NUM(version.number), "reason", e.text, "impact",
               "the previous settings remain in effect; correct the cause and reload, or apply other settings", NULL);
     return false;
@@ -198,17 +200,12 @@ static bool grants_writes(const char *rights)
 {
     const char *at = rights;
     while (*at != '\0') {
-        if (strncmp(at, "admin", strlen("admin")) == 0 || strncmp(at, "write=", strlen("write=")) == 0)
+        if (ascii_has_prefix(at, "admin") || ascii_has_prefix(at, "write="))
             return true;
         at += strcspn(at, " \t");
         at += strspn(at, " \t");
     }
     return false;
-}
-
-static const char *anonymous_rights(const struct config *c)
-{
-    return c->access.anonymous != NULL ? c->access.anonymous : "";
 }
 
 /* Validates proposed anonymous rights, because the error of the token parser would not name their line. */
@@ -218,7 +215,7 @@ static int check_rights_syntax(const struct ini_file *shared, struct err *e)
     const char *rights = ini_value(section, "anonymous");
     struct err reason;
     bool is_admin;
-    if (rights == NULL || rights[0] == '\0')
+    if (cstr_is_empty(rights))
         return 0;
     if (access_rights_check(rights, &is_admin, &reason) != ERR_BADARG)
         return 0; /* The trial load reports other errors. */
@@ -231,10 +228,10 @@ static int check_anonymous(const struct config *current, const struct config *ne
                            struct err *e)
 {
     const struct ini_section *section = ini_find_section(next->ini, &access_section);
-    const char *rights = anonymous_rights(next);
+    const char *rights = cstr_or_empty(next->access.anonymous);
     bool is_newly_shared =
         shared_decides(next, &access_section, "anonymous") && !shared_decides(current, &access_section, "anonymous");
-    if (!is_newly_shared && strcmp(anonymous_rights(current), rights) == 0)
+    if (!is_newly_shared && strcmp(cstr_or_empty(current->access.anonymous), rights) == 0)
         return 0;
     if (!q->has_token)
         return ini_error(section, "anonymous", e,
@@ -280,7 +277,7 @@ static int format_proposal(struct server *s, const struct proposal *p, struct er
                                             .time_us = MAX(s->time->wall_us, p->version.time_us + 1)};
         write_stored_form(p->ini, next, out);
     }
-    (void)buf_cstr(out);
+    buf_cstr(out);
     if (out->failed)
         return err_set_code(e, ERR_NOMEM);
     if (out->len > SETTING_VALUE_MAX)
@@ -364,8 +361,7 @@ static int show(void *arg, bool has_secrets, struct writer *w, struct err *e)
     if (rc == ERR_NOMEM || (rc != 0 && has_secrets))
         return rc;
     rc = 0; /* A text that this build cannot read cannot be redacted either. The reply has only the reason. */
-    struct buf text;
-    buf_init(&text, 0);
+    struct buf text = {0};
     if (published != NULL) {
         buf_printf(&text, SHARED_CONFIG_HEADER "%" PRIu64 "\n", version.number);
         shared_write(published->ini, has_secrets, &text);
@@ -387,7 +383,6 @@ void server_shared_init(struct server *s, struct shared_text *copy)
         .may_differ = true,
         .commands = {.arg = s, .show = show, .diff = diff, .prepare = prepare},
     };
-    buf_init(&s->shared.prepared, 0);
 }
 
 void server_shared_fini(struct server *s)

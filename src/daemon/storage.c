@@ -99,7 +99,7 @@ int server_store_select(struct server *s)
     char state_dir[PATH_MAX];
     snprintf(state_dir, sizeof(state_dir), "%s/", c->server.state_dir);
     if (!c->is_dev) /* Modules keep files there with any store, and report it if they cannot. */
-        (void)parent_dir_create(state_dir, c->server.user);
+        parent_dir_create(state_dir, c->server.user);
     s->store_vtable = server_shared_store(c);
     if (s->store_vtable != NULL)
         return 0;
@@ -108,7 +108,7 @@ int server_store_select(struct server *s)
     if (s->store_path == NULL)
         return ERR_NOMEM;
     if (s->store_vtable->is_durable)
-        (void)parent_dir_create(s->store_path, c->server.user);
+        parent_dir_create(s->store_path, c->server.user);
     return 0;
 }
 

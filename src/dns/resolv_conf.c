@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
 
@@ -14,7 +15,7 @@
 bool resolv_conf_parse_server(const char *text, struct forward_server *out)
 {
     char unscoped[RESOLV_ADDRESS_MAX];
-    snprintf(unscoped, sizeof(unscoped), "%.*s", (int)strcspn(text, "%"), text);
+    CSTR_COPY_UNTIL(unscoped, text, "%");
     *out = (struct forward_server){.port = DNS_PORT};
     if (inet_pton(AF_INET, text, out->address) == 1)
         return true;
@@ -67,7 +68,7 @@ void resolv_conf_read_line(char *line, struct resolv_conf *r)
         read_search(word, rest, r);
     } else if (strcmp(key, "options") == 0) {
         for (; word != NULL; word = strtok_r(NULL, SPACES, &rest))
-            if (strncmp(word, "ndots:", 6) == 0)
+            if (ascii_has_prefix(word, "ndots:"))
                 r->ndots = (unsigned)number_at_start(word + 6);
     }
 }

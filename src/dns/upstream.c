@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/text/ascii.h"
 
 const struct forward_route *forward_route_find(const struct forward_table *t, const uint8_t *exact, size_t len)
 {
@@ -33,7 +34,7 @@ bool forward_server_is_public(const struct forward_server *s)
     char text[INET6_ADDRSTRLEN];
     inet_ntop(s->is_v6 ? AF_INET6 : AF_INET, s->address, text, sizeof(text));
     for (size_t i = 0; i < ARRAY_LEN(prefixes); i++)
-        if (strncmp(text, prefixes[i], strlen(prefixes[i])) == 0)
+        if (ascii_has_prefix(text, prefixes[i]))
             return true;
     return false;
 }

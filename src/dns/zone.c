@@ -9,7 +9,6 @@
 #include <strings.h>
 
 #include "base/array.h"
-#include "base/buf.h"
 #include "base/text/ascii.h"
 #include "dns/zone_rdata.h"
 #include "dns/zone_record.h"
@@ -137,9 +136,8 @@ static int read_head(const struct zone_parser *parser, const char **at, uint32_t
 /* Completes a record with the RDATA in `text`, and adds it to the zone. */
 static int add_record(struct zone_parser *parser, struct zone_record *record, const char *text)
 {
-    struct buf rdata;
+    struct buf rdata = {0};
     struct err reason;
-    buf_init(&rdata, 0);
     int rc = zone_rdata_parse(record->type, text, &parser->origin, &rdata, &reason);
     if (rc == 0) {
         record->len = (uint16_t)rdata.len;

@@ -620,7 +620,6 @@ static int rdata_error(uint16_t type, const char *reason, struct err *e)
 int zone_rdata_parse(uint16_t type, const char *text, const struct dns_name *origin, struct buf *out, struct err *e)
 {
     struct rdata_parser p = {.at = text, .origin = origin, .out = out};
-    buf_init(&p.text, 0);
     int rc = read_fields(&p, type);
     buf_fini(&p.text);
     const uint8_t *wire = (const uint8_t *)buf_cstr(out);

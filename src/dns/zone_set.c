@@ -50,7 +50,6 @@ int zone_error(struct err *e, const char *file_name, size_t line, const char *fm
 void zone_records_init(struct zone_records *r)
 {
     *r = (struct zone_records){.items = NULL};
-    buf_init(&r->wire, 0);
 }
 
 const char *zone_records_add_file(struct zone_records *r, const char *name)

@@ -7,8 +7,9 @@
 #include <time.h>
 
 #include "base/must.h"
-#include "platform/config/option.h"
 #include "control/notify/notify.h"
+#include "platform/config/option.h"
+#include "tests/lib/c/config_text.h"
 #include "tests/lib/c/dns_fixture.h"
 
 #define PER_SERVICE     10

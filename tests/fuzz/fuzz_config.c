@@ -5,8 +5,9 @@
 #include <string.h>
 
 #include "base/must.h"
-#include "platform/config/shared.h"
 #include "daemon/schema.h"
+#include "platform/config/shared.h"
+#include "tests/lib/c/config_text.h"
 
 static void load_as_shared(const struct config_layer *layer)
 {

@@ -12,6 +12,7 @@
 #include "base/must.h"
 #include "cluster/io/private.h"
 #include "daemon/schema.h"
+#include "tests/lib/c/config_text.h"
 
 #define ROWS_SHOWN 8 /* A snapshot with more rows is traced only with their number. */
 

@@ -240,7 +240,7 @@ static uint64_t n_resyncs(struct node *n)
 {
     struct cluster_status status;
     cluster_status(n->cluster, &status);
-    return status.resyncs;
+    return status.counts.resyncs;
 }
 
 static void restore_empty_etcd(void)

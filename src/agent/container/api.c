@@ -103,11 +103,6 @@ bool api_read_event(const json_t *event, struct api_event *out)
     return api_id_is_valid(out->id);
 }
 
-static uint64_t hash_text(const char *text, uint64_t previous)
-{
-    return hash_bytes(text, strlen(text), previous);
-}
-
 uint64_t api_summary_hash(const json_t *summary)
 {
     uint64_t hash = 0;

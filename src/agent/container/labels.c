@@ -2,13 +2,13 @@
  * only a warning, so that a label of a later version does not remove a service. */
 #include "agent/container/labels.h"
 
-#include <stdio.h>
 #include <string.h>
 
 #include "agent/container/objects.h"
 #include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/text/nearest.h"
 #include "base/text/number.h"
 #include "base/xalloc.h"
@@ -160,7 +160,7 @@ static void warn_unknown(const char *key, struct buf *warnings)
 {
     const char *name = key + strlen(PREFIX);
     char word[NEAREST_WORD_MAX + 1];
-    snprintf(word, sizeof(word), "%.*s", (int)strcspn(name, "."), name);
+    CSTR_COPY_UNTIL(word, name, ".");
     struct nearest nearest;
     nearest_init(&nearest, word);
     for (size_t i = 0; i < N_ROWS; i++)

@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "base/text/cstr.h"
+
 #define ESCAPED_NUL         "\\u0000"
 #define ESCAPED_REPLACEMENT "\\ufffd"
 #define ESCAPE_LEN          6
@@ -86,5 +88,5 @@ json_t *object_child(const json_t *object, const char *parent, const char *key)
 const char *object_text(const json_t *object, const char *key)
 {
     const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
+    return cstr_or_empty(text);
 }

@@ -305,6 +305,6 @@ int main(int argc, char **argv)
     int status = run(&a, argc, argv);
     stop(&a);
     cli_fini(&a.cli);
-    (void)log_flush();
+    log_flush();
     return status;
 }

@@ -11,6 +11,7 @@
 #include "base/io/clock.h"
 #include "base/io/timer.h"
 #include "base/log.h"
+#include "base/xalloc.h"
 #include "control/health/io/prober.h"
 #include "platform/sys/random.h"
 
@@ -50,9 +51,7 @@ static int start_script(struct checker *c, struct inventory_probe *p, struct err
     size_t n = 0;
     while (p->argv[n] != NULL)
         n++;
-    char **argv = calloc(n + 2, sizeof(*argv));
-    if (argv == NULL)
-        return err_set_code(e, ERR_NOMEM);
+    char **argv = xcalloc(n + 2, sizeof(*argv));
     argv[0] = env;
     memcpy(argv + 1, p->argv, n * sizeof(*argv));
     struct program program = c->script;
@@ -74,13 +73,7 @@ void checker_run(struct checker *c)
         if (rc != 0)
             on_done(c, p.job.probe, &(struct probe_result){.status = CHECK_NONE, .summary = e.text});
     }
-    ev_timer_stop(c->loop, &c->timer);
-    uint64_t next_ms = inventory_next_ms(c->inventory);
-    if (next_ms == UINT64_MAX)
-        return;
-    uint64_t now_ms = clock_mono_ms();
-    ev_now_update(c->loop);
-    timer_restart(c->loop, &c->timer, next_ms > now_ms ? (double)(next_ms - now_ms) / 1000 : 0.);
+    timer_restart_at(c->loop, &c->timer, inventory_next_ms(c->inventory));
 }
 
 /* The timer only ends the loop's wait. */

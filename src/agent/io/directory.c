@@ -59,7 +59,7 @@ struct directory {
 /* Logs an error unless *problem_hash shows that it was the last one. */
 static void report(uint64_t *problem_hash, const char *reason, const char *impact)
 {
-    uint64_t hash = hash_bytes(reason, strlen(reason), 0);
+    uint64_t hash = hash_text(reason, 0);
     if (hash != *problem_hash)
         log_event(LOG_LEVEL_ERROR, "service_file", "reason", reason, "impact", impact, NULL);
     *problem_hash = hash;
@@ -127,7 +127,7 @@ static void remove_copy(const struct directory *d, const char *name)
 
 static struct agent_file *find_file(const struct directory *d, const char *name)
 {
-    MAP_FOR_EACH_HASH (struct agent_file, file, &d->files, node, hash_bytes(name, strlen(name), 0))
+    MAP_FOR_EACH_HASH (struct agent_file, file, &d->files, node, hash_text(name, 0))
         if (strcmp(file->name, name) == 0)
             return file;
     return NULL;
@@ -141,7 +141,7 @@ static struct agent_file *get_file(struct directory *d, const char *name)
         return file;
     file = xcalloc(1, sizeof(*file) + strlen(name) + 1);
     strcpy(file->name, name);
-    map_insert(&d->files, &file->node, hash_bytes(name, strlen(name), 0));
+    map_insert(&d->files, &file->node, hash_text(name, 0));
     return file;
 }
 
@@ -163,7 +163,7 @@ static int verify_commands(const struct directory *d, const char *dir, const str
         return 0;
     if (d->options.script_refusal != NULL)
         return err_set(e, ERR_BADARG, "%.64s: cannot run script checks: %s", f->name, d->options.script_refusal);
-    (void)join_path(dir, f->name, path);
+    join_path(dir, f->name, path);
     if (trust_verify(path, &f->stat, &cause) != 0)
         return err_set(e, ERR_BADARG, "%.64s: script checks must come from a file that only root can change, but %s",
                        f->name, cause.text);

@@ -21,7 +21,7 @@ static int update_directory(struct agent_facts *f, struct client *c, struct err 
         const char *text = reply_text(&info, "");
         server_info_field(text, "services_dir", f->server_dir, sizeof(f->server_dir));
         server_info_field(text, "services_dir_id", f->server_dir_id, sizeof(f->server_dir_id));
-        f->server_files_hash = hash_bytes(text, strlen(text), 0);
+        f->server_files_hash = hash_text(text, 0);
     }
     reply_fini(&info);
     return rc;
@@ -29,7 +29,7 @@ static int update_directory(struct agent_facts *f, struct client *c, struct err 
 
 void facts_set_token_file(struct agent_facts *f, const struct client_options *o)
 {
-    CSTR_COPY(f->token_file, o->password_file != NULL ? o->password_file : "");
+    CSTR_COPY(f->token_file, cstr_or_empty(o->password_file));
 }
 
 int facts_update(struct agent_facts *f, const char *address, struct client *c, struct err *e)

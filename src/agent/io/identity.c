@@ -58,8 +58,8 @@ uint64_t identity_find(const char *host_name, const char *services_path)
 {
     char machine_id[64];
     (void)file_read_start("/etc/machine-id", 0, machine_id, sizeof(machine_id));
-    uint64_t hash = hash_bytes(machine_id, strlen(machine_id), geteuid());
-    hash = hash_bytes(host_name, strlen(host_name), hash);
+    uint64_t hash = hash_text(machine_id, geteuid());
+    hash = hash_text(host_name, hash);
     return hash_path(services_path, hash);
 }
 
@@ -114,7 +114,7 @@ int identity_lock(struct identity_lock *lock, struct ev_loop *loop, uint64_t ide
                   struct err *e)
 {
     pid_t holder;
-    uint64_t key = hash_bytes(address, strlen(address), identity);
+    uint64_t key = hash_text(address, identity);
     if (key == lock->key)
         return 0;
     identity_unlock(lock, loop);

@@ -10,6 +10,7 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "client/spec_request.h"
 #include "model/registry/check.h"
@@ -70,7 +71,7 @@ static void start_hold(struct agent_lease *a, const struct reply *listed)
 {
     const char *addresses = reply_field_text(listed, "address", "");
     uint16_t port = (uint16_t)reply_field_number(listed, "port", 0);
-    snprintf(a->address, sizeof(a->address), "%.*s", (int)strcspn(addresses, ","), addresses);
+    CSTR_COPY_UNTIL(a->address, addresses, ",");
     *decimal_put(a->port, port) = '\0';
     if (port != 0 && address_is_ip(a->address))
         a->hold_until_ms = clock_mono_ms() + HOLD_MS;
@@ -213,8 +214,8 @@ static uint64_t hash_reports(const struct manifest_item *item)
 {
     uint64_t hash = 0;
     for (size_t k = 0; k < item->spec->n_checks; k++) {
-        const char *output = item->reports[k].output != NULL ? item->reports[k].output : "";
-        hash = hash_bytes(output, strlen(output), hash + item->reports[k].status);
+        const char *output = cstr_or_empty(item->reports[k].output);
+        hash = hash_text(output, hash + item->reports[k].status);
     }
     return hash;
 }

@@ -4,8 +4,9 @@
 #include <limits.h>
 #include <string.h>
 
-#include "platform/config/option.h"
+#include "base/text/cstr.h"
 #include "model/spec/address.h"
+#include "platform/config/option.h"
 
 #define SERVICES_DEFAULT "/etc/rollcall/services.d"
 
@@ -98,7 +99,7 @@ static int validate(const struct cli *cli, struct agent_options *o)
 {
     struct address address;
     struct err e;
-    if (o->services == NULL || o->services[0] == '\0')
+    if (cstr_is_empty(o->services))
         return cli_usage(cli, "the directory of service files is an empty string");
     o->has_named_services = strcmp(o->services, SERVICES_DEFAULT) != 0;
     if (o->address != NULL && address_parse(o->address, &address, &e) != 0)

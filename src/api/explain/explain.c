@@ -276,9 +276,8 @@ static void write_instances(struct explanation *x)
 
 /* ── sentences ── */
 
-static void add_sentence(struct explanation *x, const char *fmt, ...) PRINTF_LIKE(2, 3);
 /* Appends a formatted sentence to the open array "explanation". */
-static void add_sentence(struct explanation *x, const char *fmt, ...)
+PRINTF_LIKE(2, 3) static void add_sentence(struct explanation *x, const char *fmt, ...)
 {
     char text[TEXT_MAX];
     va_list args;
@@ -579,7 +578,7 @@ int explain_name(const struct explain_request *rq, const char *text, const char 
         return ERR_BADARG;
     dns_name_fold_exact(&name);
     struct explanation x = {.rq = rq, .w = w};
-    (void)publish_strip_own_subdomain(rq->publisher, &name);
+    publish_strip_own_subdomain(rq->publisher, &name);
     if (look_up(&x, text, &name) != 0)
         w->out->failed = true;
     hide_unreadable(rq->client, &x.match);

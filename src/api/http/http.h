@@ -247,6 +247,7 @@ void http_event_release(struct event *ev); /* drops the references that call->ev
 
 /* Replaces call->response with a plain-text one, which is Consul's format for errors. Returns HTTP_RESPONDED. */
 enum http_outcome http_fail(struct http_call *call, uint16_t status, const char *fmt, ...) PRINTF_LIKE(3, 4);
+enum http_outcome http_fail_nomem(struct http_call *call); /* with status 500 */
 /* Replaces call->response with an empty one, which has Consul's common headers on a Consul route. Returns false if out
  * of memory; the handler must then return HTTP_RESPONDED. */
 bool http_response_begin(struct http_call *call, uint16_t status, const char *type) MUST_CHECK;

@@ -5,6 +5,7 @@
 
 #include "api/http/http.h"
 #include "base/array.h"
+#include "base/text/cstr.h"
 
 static void write_methods(unsigned methods, struct buf *out)
 {
@@ -22,7 +23,7 @@ static void write_parameters(const struct http_route *r, struct buf *out)
     if (r->query == NULL && !r->can_wait)
         return;
     buf_puts(out, ".br\nParameters:");
-    for (const char *at = r->query; at != NULL && *at != '\0';) {
+    for (const char *at = r->query; !cstr_is_empty(at);) {
         size_t len = strcspn(at, " ");
         buf_printf(out, "\n.Cm %.*s", (int)len, at);
         at += len;

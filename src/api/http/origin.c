@@ -10,6 +10,8 @@
 #include <strings.h>
 
 #include "base/array.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 
 /* Returns true for the node name or a name in a configured domain. `text` has no trailing dot. */
 static bool is_server_name(const struct http_server *s, const char *text)
@@ -45,8 +47,7 @@ static bool is_untrusted_host(const struct http_server *s, const char *host)
         return false;
     if (len >= sizeof(name))
         return true;
-    memcpy(name, host, len);
-    name[len] = '\0';
+    cstr_from_bytes(name, host, len);
     return !is_server_name(s, name);
 }
 
@@ -55,7 +56,7 @@ static bool is_untrusted_host(const struct http_server *s, const char *host)
 static bool is_untrusted_origin(const struct http_server *s, const char *origin)
 {
     static const char http[] = "http://";
-    if (strncmp(origin, http, strlen(http)) == 0)
+    if (ascii_has_prefix(origin, http))
         return is_untrusted_host(s, origin + strlen(http));
     return strcmp(origin, "null") == 0; /* The page hides its origin. */
 }
@@ -82,7 +83,7 @@ static const char *write_denial_reason(const struct http_call *call)
 /* These routes reveal no service data to an untrusted Host, and monitoring systems use any name of the server. */
 static bool accepts_any_host(const struct http_route *r)
 {
-    return r->right == RIGHT_NONE || strcmp(r->pattern, "/metrics") == 0 || strncmp(r->pattern, "/v1/status/", 11) == 0;
+    return r->right == RIGHT_NONE || strcmp(r->pattern, "/metrics") == 0 || ascii_has_prefix(r->pattern, "/v1/status/");
 }
 
 bool http_is_host_trusted(const struct http_call *call)
@@ -96,14 +97,14 @@ bool http_origin_reject(struct http_call *call)
     const char *host = call->request->host;
     const char *reason = write_denial_reason(call);
     if (reason != NULL) {
-        (void)http_fail(call, 403, "%s", reason);
+        http_fail(call, 403, "%s", reason);
         return true;
     }
     if (accepts_any_host(call->route) || http_is_host_trusted(call))
         return false;
-    (void)http_fail(call, 421,
-                    "host %.100s rejected to prevent DNS rebinding: use an IP address, a token or TLS, or add the name "
-                    "to [http] allowed_hosts",
-                    host);
+    http_fail(call, 421,
+              "host %.100s rejected to prevent DNS rebinding: use an IP address, a token or TLS, or add the name "
+              "to [http] allowed_hosts",
+              host);
     return true;
 }

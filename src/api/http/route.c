@@ -7,15 +7,17 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/duration.h"
-#include "base/minmax.h"
-#include "base/text/number.h"
-#include "base/text/utf8.h"
 #include "api/http/consul/consul.h"
 #include "api/http/http.h"
 #include "api/http/list.h"
 #include "api/http/origin.h"
 #include "api/http/routes.h"
+#include "base/duration.h"
+#include "base/minmax.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
+#include "base/text/number.h"
+#include "base/text/utf8.h"
 
 #define WAIT_DEFAULT_MS (5 * 60 * 1000)
 #define WAIT_MAX_MS     (10 * 60 * 1000)
@@ -33,7 +35,6 @@ static struct http_response *response_new(uint16_t status, const char *type)
         r->refs = 1;
         r->status = status;
         r->type = type;
-        buf_init(&r->body, 0);
     }
     return r;
 }
@@ -101,6 +102,11 @@ enum http_outcome http_fail(struct http_call *call, uint16_t status, const char 
     return HTTP_RESPONDED;
 }
 
+enum http_outcome http_fail_nomem(struct http_call *call)
+{
+    return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+}
+
 static enum http_outcome empty_response(struct http_call *call)
 {
     (void)!http_response_begin(call, 200, NULL);
@@ -132,7 +138,7 @@ static bool read_index(const struct http_call *call, uint64_t *out)
 {
     const char *text = http_param(call, "index");
     *out = 0;
-    if (text == NULL || *text == '\0' || is_lua_exponent(text))
+    if (cstr_is_empty(text) || is_lua_exponent(text))
         return true;
     return number_parse(text, 0, UINT64_MAX, out);
 }
@@ -150,7 +156,7 @@ static bool read_wait(const struct http_call *call, uint64_t *ms)
 {
     const char *text = http_param(call, "wait");
     *ms = WAIT_DEFAULT_MS;
-    if (text == NULL || text[0] == '\0')
+    if (cstr_is_empty(text))
         return true;
     if (duration_parse_compound(text, ms) != 0)
         return false;
@@ -166,7 +172,7 @@ bool http_prepare_wait(struct http_call *call, enum http_topic topic, const char
     if (call->is_timed_out)
         return false;
     if (call->wait.until_ms == 0) {
-        (void)read_wait(call, &wait_ms);
+        read_wait(call, &wait_ms);
         wait_ms += rng_below(&call->server->rng, (uint32_t)(wait_ms / JITTER_DIVISOR) + 1);
         call->wait.until_ms = call->server->time->now_ms + wait_ms;
     }
@@ -215,9 +221,9 @@ bool http_call_authorize(struct http_call *call)
     if (call->stream != NULL)
         return false;
     if (is_joining(call) && !access_is_authenticated(&call->access)) /* The stored tokens are not loaded either. */
-        (void)refuse_while_joining(call);
+        refuse_while_joining(call);
     else
-        (void)http_fail(call, 403, is_unknown_token ? "ACL not found" : "Permission denied");
+        http_fail(call, 403, is_unknown_token ? "ACL not found" : "Permission denied");
     return false;
 }
 
@@ -242,18 +248,18 @@ static void respond_with_allowed_methods(struct http_call *call, unsigned method
     append_method(allow, sizeof(allow), methods, HTTP_POST, "POST");
     append_method(allow, sizeof(allow), methods, HTTP_PUT, "PUT");
     if (call->request->method == HTTP_OPTIONS)
-        (void)empty_response(call);
+        empty_response(call);
     else
-        (void)http_fail(call, 405, "method %.16s not allowed", call->request->method_name);
+        http_fail(call, 405, "method %.16s not allowed", call->request->method_name);
     if (call->response != NULL)
         http_response_header(call->response, "Allow", "%s", allow);
 }
 
 static void refuse_path(struct http_call *call)
 {
-    bool is_api = strncmp(call->request->target.path, "/v1/", 4) == 0;
-    (void)http_fail(call, 404, "Invalid URL path: %s",
-                    is_api ? "not a recognized HTTP API endpoint" : "HTTP API paths start with /v1/");
+    bool is_api = ascii_has_prefix(call->request->target.path, "/v1/");
+    http_fail(call, 404, "Invalid URL path: %s",
+              is_api ? "not a recognized HTTP API endpoint" : "HTTP API paths start with /v1/");
 }
 
 /* Returns the route for the request's path and method, or NULL with the methods that the path supports in *methods.
@@ -304,15 +310,15 @@ static bool check_common_params(struct http_call *call)
     uint64_t ignored;
     struct err e;
     if (http_filter_check(http_param(call, "filter"), call->route->selectors, &e) != 0) {
-        (void)http_fail(call, 400, "%s", e.text);
+        http_fail(call, 400, "%s", e.text);
         return false;
     }
     if (call->route->can_wait && !read_index(call, &ignored)) {
-        (void)http_fail(call, 400, "Invalid index");
+        http_fail(call, 400, "Invalid index");
         return false;
     }
     if (takes_wait && !read_wait(call, &ignored)) {
-        (void)http_fail(call, 400, "Invalid wait time");
+        http_fail(call, 400, "Invalid wait time");
         return false;
     }
     return true;
@@ -324,7 +330,7 @@ bool http_call_begin(struct http_call *call, struct http_server *server, struct 
     if (!find_route(call))
         return false;
     if (http_target_args(&request->target, call->route->pattern, call->args) != 0) {
-        (void)http_fail(call, 400, "the path has a %% that is not followed by two hexadecimal digits, or %%00");
+        http_fail(call, 400, "the path has a %% that is not followed by two hexadecimal digits, or %%00");
         return false;
     }
     if (request->token == NULL)
@@ -349,7 +355,7 @@ static bool lacks_registry(const struct http_call *call)
         return false;
     if (call->route->can_wait)
         return true;
-    return call->is_consul && strncmp(call->route->pattern, status_prefix, strlen(status_prefix)) != 0;
+    return call->is_consul && !ascii_has_prefix(call->route->pattern, status_prefix);
 }
 
 /* With ?consistent, this node must first catch up with the writes that other nodes have committed. */

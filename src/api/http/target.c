@@ -109,7 +109,7 @@ bool http_target_matches(const struct http_target *t, const char *pattern)
 int http_target_args(struct http_target *t, const char *pattern, const char *args[HTTP_ARGS_MAX])
 {
     char *found[HTTP_ARGS_MAX] = {NULL};
-    (void)match_pattern(t->path, pattern, found);
+    match_pattern(t->path, pattern, found);
     for (size_t i = 0; i < HTTP_ARGS_MAX && found[i] != NULL; i++) {
         bool is_last = i + 1 == HTTP_ARGS_MAX || found[i + 1] == NULL;
         if (!is_last || strchr(strrchr(pattern, ':'), '/') != NULL) /* more path segments follow */

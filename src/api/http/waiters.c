@@ -42,7 +42,7 @@ static struct http_group *find(const struct http_waiters *w, const char *name, u
 
 static struct http_group *find_or_create(struct http_waiters *w, const char *name)
 {
-    uint64_t hash = hash_bytes(name, strlen(name), w->key);
+    uint64_t hash = hash_text(name, w->key);
     struct http_group *g = find(w, name, hash);
     if (g != NULL)
         return g;
@@ -107,7 +107,7 @@ void http_waiters_changed(struct http_waiters *w, const char *folded, bool is_ca
 {
     if (w->n == 0)
         return;
-    struct http_group *g = find(w, folded, hash_bytes(folded, strlen(folded), w->key));
+    struct http_group *g = find(w, folded, hash_text(folded, w->key));
     if (g != NULL)
         list_splice(&w->woken, &g->waiters);
     if (is_catalog)

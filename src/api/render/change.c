@@ -1,10 +1,11 @@
 /* Describes the entries of the change log, for watchers and for the audit trail. */
 #include <string.h>
 
+#include "api/render/render.h"
 #include "base/must.h"
+#include "base/text/cstr.h"
 #include "control/notify/alerts.h"
 #include "model/registry/setting/value.h"
-#include "api/render/render.h"
 
 /* Writes a list of tags that are separated by commas as an array. */
 static void write_check_tags(struct writer *w, const char *tags)
@@ -13,7 +14,7 @@ static void write_check_tags(struct writer *w, const char *tags)
     char *rest = strcpy(copy, tags);
 
     writer_open_array(w, "check_tags");
-    while (rest != NULL && rest[0] != '\0')
+    while (!cstr_is_empty(rest))
         writer_text(w, NULL, strsep(&rest, ","));
     writer_close_array(w);
 }

@@ -24,7 +24,7 @@ void change_cursor_init(struct change_cursor *c, const char *service, uint64_t r
 {
     *c = (struct change_cursor){.phase = CHANGE_PHASE_CATCHING_UP, .revision = revision};
     if (service != NULL)
-        (void)label_fold(service, c->service);
+        label_fold(service, c->service);
 }
 
 /* If a snapshot is in progress, closes its registry cursor and moves on to the changes made since it began. */

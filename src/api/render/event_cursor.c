@@ -16,7 +16,7 @@ void event_cursor_init(struct event_cursor *c, const char *service, bool is_audi
 {
     *c = (struct event_cursor){.is_audit = is_audit};
     if (service != NULL)
-        (void)label_fold(service, c->service);
+        label_fold(service, c->service);
 }
 
 uint64_t event_cursor_seek_latest(struct event_cursor *c, const struct render_context *context, uint64_t count)
@@ -29,7 +29,7 @@ uint64_t event_cursor_seek_latest(struct event_cursor *c, const struct render_co
     while (event_cursor_next(&counter, context))
         n++;
     for (; n > count; n--)
-        (void)event_cursor_next(c, context);
+        event_cursor_next(c, context);
     return n;
 }
 

@@ -11,12 +11,13 @@
 #include <string.h>
 #include <strings.h>
 
-#include "base/array.h"
-#include "base/text/nearest.h"
-#include "base/text/number.h"
 #include "api/resp/command_private.h"
 #include "api/resp/listing.h"
 #include "api/resp/watch.h"
+#include "base/array.h"
+#include "base/text/ascii.h"
+#include "base/text/nearest.h"
+#include "base/text/number.h"
 
 #define ANY_NUMBER 0
 
@@ -202,7 +203,7 @@ enum command_outcome command_ok(struct command_call *call)
 static bool is_http(const struct command_call *call)
 {
     static const char version[] = "HTTP/1.";
-    bool is_request_line = call->argc == 3 && strncmp(call->argv[2].text, version, strlen(version)) == 0;
+    bool is_request_line = call->argc == 3 && ascii_has_prefix(call->argv[2].text, version);
 
     return is_request_line || command_is(&call->argv[0], "host:");
 }
@@ -215,7 +216,7 @@ static enum command_outcome reply_unknown(struct command_call *call)
     const char *name;
 
     if (is_http(call)) {
-        (void)command_fail(call, ERR_BADARG, "this port speaks the rollcall protocol (RESP), not HTTP");
+        command_fail(call, ERR_BADARG, "this port speaks the rollcall protocol (RESP), not HTTP");
         return COMMAND_CLOSE;
     }
     nearest_init(&near, arg->text);
@@ -242,11 +243,11 @@ static void reply_denied(struct command_call *call, enum access_right right, con
     const char *scope = service != NULL ? service : "*";
 
     if (right == RIGHT_READ)
-        (void)command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right read=%.64s", token, scope);
+        command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right read=%.64s", token, scope);
     else if (right == RIGHT_WRITE)
-        (void)command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right write=%.64s", token, scope);
+        command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right write=%.64s", token, scope);
     else
-        (void)command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right admin", token);
+        command_fail(call, ERR_NOPERM, "token \"%s\" lacks the right admin", token);
 }
 
 static enum command_outcome reply_starting(struct command_call *call)
@@ -270,7 +271,7 @@ bool command_authorize(struct command_call *call, enum access_right right, const
     if (access_is_authenticated(c))
         reply_denied(call, right, service);
     else
-        (void)command_fail_auth(call, "authentication required: send AUTH <token>");
+        command_fail_auth(call, "authentication required: send AUTH <token>");
     return false;
 }
 
@@ -279,7 +280,7 @@ bool command_check_readable(struct command_call *call, const char *service)
     struct err e;
 
     if (service_name_check(service, &e) != 0) {
-        (void)command_fail_err(call, &e);
+        command_fail_err(call, &e);
         return false;
     }
     return command_authorize(call, RIGHT_READ, service);
@@ -291,13 +292,13 @@ static bool may_run(const struct command *cmd, struct command_call *call)
     const char *service = call->argc > 1 ? call->argv[1].text : NULL;
 
     if (cmd->right != RIGHT_NONE && call->client->is_node) {
-        (void)command_fail(call, ERR_NOAUTH, "only PEER is allowed on a connection between cluster nodes");
+        command_fail(call, ERR_NOAUTH, "only PEER is allowed on a connection between cluster nodes");
         return false;
     }
     if (!command_authorize(call, cmd->right, service))
         return false;
     if ((cmd->flags & COMMAND_NEEDS_REGISTRY) != 0 && call->server->is_starting) {
-        (void)reply_starting(call);
+        reply_starting(call);
         return false;
     }
     return true;

@@ -23,14 +23,14 @@ static bool authenticate(struct command_call *call, const struct resp_arg *user,
     struct access_client candidate = call->client->access;
 
     if (call->server->tokens == NULL) {
-        (void)command_fail(call, ERR_BADARG, "this server has no password or tokens; omit AUTH");
+        command_fail(call, ERR_BADARG, "this server has no password or tokens; omit AUTH");
         return false;
     }
     access_login(&candidate, call->server->tokens, secret->text);
     if (!access_is_authenticated(&candidate) || !is_name_of_token(user, &candidate)) {
         if (!call->server->is_starting)
             call->client->auth_failures++;
-        (void)command_fail_auth(call, "invalid password, token or token name");
+        command_fail_auth(call, "invalid password, token or token name");
         return false;
     }
     call->client->access = candidate;
@@ -59,9 +59,8 @@ static bool name_is_valid(const struct resp_arg *name)
 static bool set_name(struct command_call *call, const struct resp_arg *name)
 {
     if (!name_is_valid(name)) {
-        (void)command_fail(call, ERR_BADARG,
-                           "invalid connection name: expected at most %d printable bytes without spaces",
-                           CLIENT_NAME_MAX - 1);
+        command_fail(call, ERR_BADARG, "invalid connection name: expected at most %d printable bytes without spaces",
+                     CLIENT_NAME_MAX - 1);
         return false;
     }
     memcpy(call->client->name, name->text, name->len + 1);
@@ -215,6 +214,6 @@ enum command_outcome command_reset(struct command_call *call)
 
 enum command_outcome command_quit(struct command_call *call)
 {
-    (void)command_ok(call);
+    command_ok(call);
     return COMMAND_CLOSE;
 }

@@ -1,6 +1,5 @@
 /* Introspection commands: INFO, HELP, and COMMAND and CONFIG, which Redis clients send automatically. COMMAND is
  * answered from the command table, so redis-cli can complete rollcall's commands and show hints. */
-#include <ctype.h>
 #include <fnmatch.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -8,6 +7,7 @@
 #include "api/resp/command_private.h"
 #include "api/resp/resp_backend.h"
 #include "base/array.h"
+#include "base/text/ascii.h"
 
 /* ── INFO ── */
 
@@ -23,8 +23,8 @@ static void reply_unknown_section(struct command_call *call, const struct buf *s
     for (size_t i = 0; i < INFO_SECTIONS && len < sizeof(list); i++)
         if (sections[i].len > 0)
             len += (size_t)snprintf(list + len, sizeof(list) - len, "%s%s", len > 0 ? ", " : "", info_section_names[i]);
-    (void)command_fail(call, ERR_BADARG, "unknown INFO section \"%.*s\"; available sections: %s", QUOTED_MAX, requested,
-                       list);
+    command_fail(call, ERR_BADARG, "unknown INFO section \"%.*s\"; available sections: %s", QUOTED_MAX, requested,
+                 list);
 }
 
 /* Returns true if the INFO request selects this section, by name or by selecting all. */
@@ -54,7 +54,7 @@ enum command_outcome command_info(struct command_call *call)
         text.failed |= sections[i].failed;
     }
     if (text.failed)
-        (void)command_fail_nomem(call);
+        command_fail_nomem(call);
     else if (text.len == 0)
         reply_unknown_section(call, sections);
     else
@@ -67,10 +67,8 @@ enum command_outcome command_info(struct command_call *call)
 
 /* ── HELP ── */
 
-static void write_line(struct resp_writer *w, const char *fmt, ...) PRINTF_LIKE(2, 3);
-
 /* Writes formatted text, truncated to 511 bytes, as one bulk string. */
-static void write_line(struct resp_writer *w, const char *fmt, ...)
+PRINTF_LIKE(2, 3) static void write_line(struct resp_writer *w, const char *fmt, ...)
 {
     char line[512];
     va_list args;
@@ -127,7 +125,7 @@ static const char *lower_name(const struct command *cmd, char out[NAME_SIZE])
     size_t i;
 
     for (i = 0; cmd->name[i] != '\0' && i < NAME_SIZE - 1; i++)
-        out[i] = (char)tolower((unsigned char)cmd->name[i]);
+        out[i] = ascii_to_lower(cmd->name[i]);
     out[i] = '\0';
     return out;
 }

@@ -24,15 +24,15 @@ static bool parse_pick_options(struct command_call *call, struct pick_request *r
     for (size_t i = 2; i < call->argc; i += 2) {
         const char **value = pick_option(request, &call->argv[i]);
         if (value == NULL) {
-            (void)command_bad_arg(call, i, "TAG t or PORT name");
+            command_bad_arg(call, i, "TAG t or PORT name");
             return false;
         }
         if (*value != NULL) {
-            (void)command_fail(call, ERR_BADARG, "argument %zu: %s is given twice", i, call->argv[i].text);
+            command_fail(call, ERR_BADARG, "argument %zu: %s is given twice", i, call->argv[i].text);
             return false;
         }
         if (i + 1 == call->argc) {
-            (void)command_fail(call, ERR_BADARG, "argument %zu: %s requires a value", i, call->argv[i].text);
+            command_fail(call, ERR_BADARG, "argument %zu: %s requires a value", i, call->argv[i].text);
             return false;
         }
         *value = call->argv[i + 1].text;

@@ -7,6 +7,7 @@
 
 #include "api/resp/command_private.h"
 #include "api/resp/resp_backend.h"
+#include "base/text/cstr.h"
 
 #define CLIENTS_LISTED_MAX  100
 #define SERVICES_LISTED_MAX 100
@@ -20,14 +21,12 @@ static void write_stored(struct writer *w, const struct stored_token *t, bool sh
     writer_open_map(w, NULL);
     writer_text(w, "name", t->name);
     writer_text(w, "source", "store");
-    memcpy(text, t->rights, t->rights_len);
-    text[t->rights_len] = '\0';
+    cstr_from_bytes(text, t->rights, t->rights_len);
     writer_text(w, "rights", text);
     writer_bool(w, "revoked", t->is_revoked);
     writer_number(w, "time_us", t->time_us);
     if (shows_hash) {
-        memcpy(text, t->hash, TOKEN_HASH_LEN);
-        text[TOKEN_HASH_LEN] = '\0';
+        cstr_from_bytes(text, t->hash, TOKEN_HASH_LEN);
         writer_text(w, "hash", text);
     }
     writer_close_map(w);
@@ -180,11 +179,11 @@ static bool authorize_write(struct command_call *call)
     if (access_is_authenticated(&call->client->access))
         return command_authorize(call, RIGHT_ADMIN, NULL);
     if (access_has_tokens(call->server->tokens))
-        (void)command_fail_auth(call, "authentication required: send AUTH <token>");
+        command_fail_auth(call, "authentication required: send AUTH <token>");
     else
-        (void)command_fail(call, ERR_NOPERM,
-                           "this server has no token yet; only root or the server's user can create the first one, "
-                           "on a Unix socket in [registry] listen");
+        command_fail(call, ERR_NOPERM,
+                     "this server has no token yet; only root or the server's user can create the first one, "
+                     "on a Unix socket in [registry] listen");
     return false;
 }
 

@@ -26,7 +26,7 @@ static bool parse_watch(struct command_call *call, struct watch_args *out)
         out->is_events = out->is_audit || command_is(&call->argv[2], "EVENTS");
     }
     if (n_args == 4 && !out->is_events) {
-        (void)command_bad_arg(call, 2, "EVENTS or AUDIT");
+        command_bad_arg(call, 2, "EVENTS or AUDIT");
         return false;
     }
     if (out->is_events)
@@ -39,11 +39,11 @@ static bool parse_watch(struct command_call *call, struct watch_args *out)
         return true;
     size_t at = call->argc - 2;
     if (!command_is(&call->argv[at], "FROM")) {
-        (void)command_bad_arg(call, at, "FROM, followed by a revision");
+        command_bad_arg(call, at, "FROM, followed by a revision");
         return false;
     }
     if (!command_parse_number(&call->argv[at + 1], &out->from)) {
-        (void)command_bad_arg(call, at + 1, "the revision number of the last change received");
+        command_bad_arg(call, at + 1, "the revision number of the last change received");
         return false;
     }
     return true;
@@ -107,7 +107,7 @@ static bool may_subscribe(struct command_call *call, bool is_pattern)
 
     for (size_t i = 1; i < call->argc; i++) {
         if (check_channel(&call->argv[i], is_pattern, &e) != 0) {
-            (void)command_fail(call, ERR_BADARG, "argument %zu: %s", i, e.text);
+            command_fail(call, ERR_BADARG, "argument %zu: %s", i, e.text);
             return false;
         }
     }

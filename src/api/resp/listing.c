@@ -198,7 +198,7 @@ struct listing *listing_of_overrides(const struct render_context *context, const
     if (l == NULL)
         return NULL;
     if (service != NULL)
-        (void)label_fold(service, l->service);
+        label_fold(service, l->service);
     l->remaining = count_items(l);
     return l;
 }

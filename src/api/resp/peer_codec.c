@@ -6,9 +6,10 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "api/resp/resp_write.h"
 #include "base/array.h"
 #include "base/minmax.h"
-#include "api/resp/resp_write.h"
+#include "base/text/cstr.h"
 #include "model/registry/check.h"
 
 #define REPLY_LINE_MAX 1024 /* bytes; enough for an error prefix and a message of ERR_TEXT_MAX */
@@ -171,7 +172,7 @@ static void parse_error(const char *line, size_t len, struct err *out)
     }
     while (word < len && line[word] == ' ')
         word++;
-    (void)err_set(out, code, "%.*s", (int)(len - word), line + word);
+    err_set(out, code, "%.*s", (int)(len - word), line + word);
 }
 
 /* Reads the reply to NODE, a bulk string with a token, into `out`. Sets r->code if it is incomplete or malformed. */
@@ -188,8 +189,7 @@ static void read_token(struct reader *r, struct proxy_reply *out)
         return;
     }
     out->is_token = true;
-    memcpy(out->text, line, len);
-    out->text[len] = '\0';
+    cstr_from_bytes(out->text, line, len);
 }
 
 /* Reads an error into out->error, or a lease duration in seconds into out->lease_ms. Sets r->code if the line is

@@ -107,14 +107,6 @@ void resp_array(struct resp_writer *w, size_t n)
     write_number(w, '*', n);
 }
 
-void resp_map(struct resp_writer *w, size_t n)
-{
-    if (w->is_resp3)
-        write_number(w, '%', n);
-    else
-        resp_array(w, 2 * n);
-}
-
 void resp_push(struct resp_writer *w, size_t n)
 {
     write_number(w, w->is_resp3 ? '>' : '*', n);

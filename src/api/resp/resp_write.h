@@ -25,7 +25,6 @@ void resp_bulk(struct resp_writer *w, const char *data, size_t len);
 void resp_text(struct resp_writer *w, const char *text); /* writes a bulk string, or null if `text` is NULL */
 void resp_null(struct resp_writer *w);
 void resp_array(struct resp_writer *w, size_t n); /* writes the header; n values must follow */
-void resp_map(struct resp_writer *w, size_t n);   /* writes the header; n key-value pairs must follow */
 void resp_push(struct resp_writer *w, size_t n);  /* like resp_array, but an out-of-band push in RESP3 */
 
 #define RESP_NUMBER_LINE_MAX 23 /* a type byte, 20 digits and CRLF */

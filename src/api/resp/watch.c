@@ -235,7 +235,7 @@ static void write_messages(void *framer, const struct change *c)
     char folded[SERVICE_NAME_MAX + 1];
     struct buf payload;
 
-    (void)label_fold(c->service, folded);
+    label_fold(c->service, folded);
     buf_init(&payload, JSON_MAX);
     for (size_t i = 0; i < f->watch->n_channels; i++) {
         const struct subscription *channel = &f->watch->channels[i];

@@ -29,6 +29,7 @@
 #include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "base/text/utf8.h"
 
 #define LOG_LINE_MAX  2048
@@ -190,8 +191,7 @@ static const char *quoted_char(const uint8_t *s, size_t len, bool is_json, size_
     } else if (s[0] == '"' || s[0] == '\\') {
         snprintf(out, 8, "\\%c", s[0]);
     } else {
-        memcpy(out, s, *n);
-        out[*n] = '\0';
+        cstr_from_bytes(out, s, *n);
     }
     return out;
 }
@@ -407,8 +407,8 @@ static void flush_locked(void)
         put_pair(&l, "dropped_lines", LOG_NUM(log_n_unreported));
         line_end(&l);
         log_n_unreported = 0;
-        (void)backlog_add(&l);
-        (void)backlog_write();
+        backlog_add(&l);
+        backlog_write();
     }
     atomic_store(&log_has_backlog, log_backlog.end > 0);
 }
@@ -457,7 +457,7 @@ bool log_admit(const char *key, const char *client)
     if (log_get_level() == LOG_LEVEL_DEBUG)
         return true;
     uint64_t now_ms = clock_mono_ms();
-    uint64_t hash = hash_bytes(client, strlen(client), hash_bytes(key, strlen(key), 0));
+    uint64_t hash = hash_text(client, hash_text(key, 0));
     struct log_budget *budget = &log_budgets[hash % BUDGETS];
     pthread_mutex_lock(&log_lock);
     uint64_t full_ms = MAX(budget->full_ms, now_ms) + BUDGET_LINE_MS;

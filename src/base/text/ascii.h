@@ -21,10 +21,25 @@ static inline bool ascii_is_alnum(int c) /* 0-9, a-z or A-Z */
     return ascii_is_digit(c) || ascii_is_letter(c);
 }
 
+static inline char ascii_to_lower(char c) /* Changes only A-Z. */
+{
+    if (c >= 'A' && c <= 'Z')
+        return (char)(c - 'A' + 'a');
+    return c;
+}
+
 /* Returns whether `text` starts with `prefix`. The comparison is case-sensitive. */
 static inline bool ascii_has_prefix(const char *text, const char *prefix)
 {
     return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+/* Returns the text after `prefix`, or NULL if it does not start with it. */
+static inline const char *ascii_after_prefix(const char *text, const char *prefix)
+{
+    if (!ascii_has_prefix(text, prefix))
+        return NULL;
+    return text + strlen(prefix);
 }
 
 /* Returns the value of a hexadecimal digit, or -1 for any other character. */

@@ -11,6 +11,42 @@
 /* Copies as much of `text` as fits into an array of characters, which always ends with a NUL. */
 #define CSTR_COPY(array, text) ((void)snprintf(array, ARRAY_LEN(array), "%s", text))
 
+/* Like CSTR_COPY, for at most the first `len` bytes of `text`. */
+#define CSTR_COPY_N(array, text, len) ((void)snprintf(array, ARRAY_LEN(array), "%.*s", (int)(len), text))
+/* Like CSTR_COPY, for the part of `text` before the first of the characters in `stop`. */
+#define CSTR_COPY_UNTIL(array, text, stop) cstr_copy_until(array, ARRAY_LEN(array), text, stop)
+
+/* Like CSTR_COPY_UNTIL, for a buffer of `cap` bytes. */
+static inline void cstr_copy_until(char *out, size_t cap, const char *text, const char *stop)
+{
+    snprintf(out, cap, "%.*s", (int)strcspn(text, stop), text);
+}
+
+/* Copies `len` bytes and appends a NUL. The caller must have checked that `out` holds len + 1 bytes. */
+static inline void cstr_from_bytes(char *out, const void *bytes, size_t len)
+{
+    memcpy(out, bytes, len);
+    out[len] = '\0';
+}
+
+/* Returns whether `text` is NULL or "". */
+static inline bool cstr_is_empty(const char *text)
+{
+    return text == NULL || text[0] == '\0';
+}
+
+/* Returns `text`, or "" if it is NULL. */
+static inline const char *cstr_or_empty(const char *text)
+{
+    return text != NULL ? text : "";
+}
+
+/* Compares two items of an array of string pointers, for qsort and bsearch. */
+static inline int cstr_compare_items(const void *a, const void *b)
+{
+    return strcmp(*(const char *const *)a, *(const char *const *)b);
+}
+
 /* Returns whether two strings, either of which may be NULL, are equal. NULL equals only NULL. */
 static inline bool cstr_equal(const char *a, const char *b)
 {

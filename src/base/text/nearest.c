@@ -7,13 +7,7 @@
 #include <string.h>
 
 #include "base/minmax.h"
-
-static unsigned char fold(char c)
-{
-    if (c >= 'A' && c <= 'Z')
-        return (unsigned char)(c - 'A' + 'a');
-    return (unsigned char)c;
-}
+#include "base/text/ascii.h"
 
 static size_t min3(size_t a, size_t b, size_t c)
 {
@@ -33,11 +27,11 @@ size_t nearest_distance(const char *a, const char *b)
         size_t *row = rows[i % 3], *above = rows[(i + 2) % 3], *two_above = rows[(i + 1) % 3];
         row[0] = i;
         for (size_t j = 1; j <= len_b; j++) {
-            unsigned char x = fold(a[i - 1]), y = fold(b[j - 1]);
+            char x = ascii_to_lower(a[i - 1]), y = ascii_to_lower(b[j - 1]);
             row[j] = min3(above[j] + 1, row[j - 1] + 1, above[j - 1] + (x != y));
             if (i == 1 || j == 1)
                 continue;
-            bool is_swapped = x == fold(b[j - 2]) && y == fold(a[i - 2]);
+            bool is_swapped = x == ascii_to_lower(b[j - 2]) && y == ascii_to_lower(a[i - 2]);
             if (is_swapped)
                 row[j] = MIN(row[j], two_above[j - 2] + 1);
         }

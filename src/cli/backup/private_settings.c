@@ -55,8 +55,7 @@ static void write_tokens(const struct reply *tokens, struct buf *out)
             continue;
         buf_puts(out, n_written > 0 ? ",\n  " : ",\n \"tokens\": [\n  ");
         n_written++;
-        struct json j = json_begin(out, false);
-        json_open(&j, NULL, '{');
+        struct json j = json_line(out);
         json_text(&j, "name", reply_field_text(token, "name", ""));
         json_text(&j, "hash", hash_of(token));
         if (reply_field_is_true(token, "revoked"))
@@ -84,8 +83,8 @@ int private_settings_save(struct client *c, struct buf *out, struct err *e)
         return rc;
     const char *text = reply_field_text(&reply, "text", "");
     if (text[0] != '\0' && is_redacted) {
-        (void)cli_fail(CLI_OK, "the backup omits the shared settings, because a server without tokens gives their "
-                               "secrets only to a local client");
+        cli_fail(CLI_OK, "the backup omits the shared settings, because a server without tokens gives their "
+                         "secrets only to a local client");
     } else if (text[0] != '\0') {
         buf_puts(out, ",\n \"settings\": ");
         struct json j = json_begin(out, false);

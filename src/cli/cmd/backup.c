@@ -70,7 +70,7 @@ static int write_head(struct client *c, const struct server_info *info, struct b
     if (rc != 0)
         return rc;
     *has_private = out->len > public_len;
-    (void)xbuf_cstr(out); /* terminates the data */
+    xbuf_cstr(out); /* terminates the data */
     return 0;
 }
 
@@ -90,7 +90,6 @@ int cli_cmd_backup(struct cli *cli, struct args *a)
         x.path = NULL;
     else /* block signals, which would otherwise leave a partial temporary file behind */
         cli->client.interrupt_fd = signals_block();
-    buf_init(&x.last_warnings, 0);
     client_init(&c, &cli->client);
     int rc = client_open(&c, &e);
     if (rc == 0)

@@ -48,9 +48,9 @@ static void print_notes(const struct reply *state)
 {
     const char *error = reply_field_text(state, "error", NULL);
     if (error != NULL)
-        (void)cli_fail(CLI_OK, "%s cannot apply these settings and keeps version %lld: %s",
-                       reply_field_text(state, "node", "the server"),
-                       (long long)reply_field_number(state, "applied_version", 0), error);
+        cli_fail(CLI_OK, "%s cannot apply these settings and keeps version %lld: %s",
+                 reply_field_text(state, "node", "the server"),
+                 (long long)reply_field_number(state, "applied_version", 0), error);
     else if (reply_field_number(state, "version", 0) == 0)
         fprintf(stderr, "there are no shared settings; publish them with `rollcall config apply FILE`\n");
 }
@@ -58,11 +58,10 @@ static void print_notes(const struct reply *state)
 static int show(struct cli *cli, const struct flags *flags)
 {
     struct reply state;
-    struct buf out;
+    struct buf out = {0};
     int status = cli_request(cli, (const char *const[]){"SHARED"}, 1, REPLY_LIST, &state);
     if (status != CLI_OK)
         return status;
-    buf_init(&out, 0);
     if (cli->is_json)
         json_value_line(&out, &state);
     else if (flags->shows_sources)
@@ -116,8 +115,7 @@ static void write_changes(const struct reply *changes, struct buf *out)
 
 static int print_diff(const struct cli *cli, const struct reply *diff)
 {
-    struct buf out;
-    buf_init(&out, 0);
+    struct buf out = {0};
     if (cli->is_json)
         json_value_line(&out, diff);
     else
@@ -231,7 +229,6 @@ static int print_outcome(struct cli *cli, const struct reply *diff, const struct
     struct rollout r = {.cli = cli,
                         .version = reply_field_number(state, "version", 0),
                         .deadline_ms = clock_mono_ms() + cli->client.timeout_ms};
-    buf_init(&r.out, 0);
     if (cli->is_json) {
         r.json = json_line(&r.out);
         json_int(&r.json, "version", r.version);
@@ -250,7 +247,7 @@ static int print_outcome(struct cli *cli, const struct reply *diff, const struct
     }
     int status = cli_print(&r.out);
     if (r.version > reply_field_number(diff, "version", 0) + 1)
-        (void)cli_fail(CLI_OK, "another client has published settings at the same time; see `rollcall config show`");
+        cli_fail(CLI_OK, "another client has published settings at the same time; see `rollcall config show`");
     if (r.has_failure)
         return cli_fail(CLI_REFUSED, "a node keeps its previous settings; correct the cause and reload it, or apply "
                                      "other settings");
@@ -300,10 +297,9 @@ static int apply_text(struct cli *cli, const char *path, const char *text, const
 
 static int apply(struct cli *cli, const char *path, const struct flags *flags)
 {
-    struct buf text;
+    struct buf text = {0};
     struct err e;
     int status;
-    buf_init(&text, 0);
     if (config_file_read(path, &text, &e) == 0)
         status = apply_text(cli, path, buf_cstr(&text), flags);
     else

@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/io/file.h"
+#include "base/text/ascii.h"
 #include "platform/config/shared.h"
 
 #define TEXT_MAX (192 * 1024) /* fits in a request */
@@ -26,7 +27,7 @@ struct file_filter {
 /* Returns the start of the value if `line` sets `key`, or NULL. */
 static char *value_of(char *line, const char *key)
 {
-    if (strncmp(line, key, strlen(key)) != 0)
+    if (!ascii_has_prefix(line, key))
         return NULL;
     char *at = line + strlen(key);
     at += strspn(at, SPACES);
@@ -74,7 +75,7 @@ static int append_secret(struct file_filter *r, const char *name, struct err *e)
 static bool is_notifier_heading(const char *line)
 {
     const char *word = line + 1 + strspn(line + 1, SPACES);
-    return strncmp(word, "notify", strlen("notify")) == 0;
+    return ascii_has_prefix(word, "notify");
 }
 
 /* Appends one line, which has no indentation and no line ending. */
@@ -93,7 +94,7 @@ static int append_line(struct file_filter *r, char *line, struct err *e)
     }
     buf_append(r->out, line, (size_t)(value - line));
     value = trim_value(value);
-    bool is_encoded = strncmp(value, SHARED_CONTENT_PREFIX, strlen(SHARED_CONTENT_PREFIX)) == 0;
+    bool is_encoded = ascii_has_prefix(value, SHARED_CONTENT_PREFIX);
     if (value[0] != '\0' && !is_encoded && strcmp(value, SHARED_REDACTED) != 0)
         return append_secret(r, value, e);
     buf_puts(r->out, value);
@@ -109,7 +110,7 @@ static int read_line(struct file_filter *r, char *line, size_t len, struct err *
         return err_set(e, ERR_BADARG, "%s:%u: the line contains a NUL byte", r->path, r->line);
     while (len > 0 && (line[len - 1] == '\n' || line[len - 1] == '\r'))
         line[--len] = '\0';
-    if (r->line == 1 && strncmp(line, byte_order_mark, strlen(byte_order_mark)) == 0)
+    if (r->line == 1 && ascii_has_prefix(line, byte_order_mark))
         line += strlen(byte_order_mark);
     int rc = append_line(r, line + strspn(line, SPACES), e);
     buf_putc(r->out, '\n');

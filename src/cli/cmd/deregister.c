@@ -49,7 +49,7 @@ int cli_cmd_deregister(struct cli *cli, struct args *a)
         return status;
     bool is_removed = r.number != 0;
     if (hold != NULL && !is_removed)
-        (void)cli_fail(CLI_OK, "warning: --hold has no effect, because the instance was not registered");
+        cli_fail(CLI_OK, "warning: --hold has no effect, because the instance was not registered");
     status = print_result(cli, &instance, is_removed);
     reply_fini(&r);
     return status;

@@ -45,7 +45,7 @@ static void show_running(const char *name)
 static void read_resolv_conf(struct doctor *d)
 {
     char text[DOCTOR_FILE_MAX];
-    (void)doctor_read(d, "/etc/resolv.conf", text);
+    doctor_read(d, "/etc/resolv.conf", text);
     resolv_conf_read(text, &d->resolv);
 }
 
@@ -97,9 +97,8 @@ static int prepare_resolv_conf(struct doctor *d)
 /* Returns CLI_OK if the snippet exists. Otherwise prints a usage error that lists all names, and returns CLI_USAGE. */
 static int check_snippet_name(const struct cli *cli, const char *name)
 {
-    struct buf text;
+    struct buf text = {0};
     int status = CLI_OK;
-    buf_init(&text, 0);
     if (!snippet_find(name, &text)) {
         snippet_names(&text);
         status = cli_usage(cli, "unknown snippet \"%s\": expected one of %s", name, buf_cstr(&text));
@@ -192,8 +191,6 @@ int cli_cmd_doctor(struct cli *cli, struct args *a)
     int status = read_command_line(&d, cli, a, requested, &snippet);
     if (status != CLI_OK)
         return status;
-    buf_init(&d.info, 0);
-    buf_init(&d.advice, 0);
     if (snippet != NULL)
         status = print_snippet(&d, snippet);
     else

@@ -59,7 +59,7 @@ static int parse_options(struct cli *cli, struct args *a, struct drain_request *
     if (status != CLI_OK)
         return status;
     if (request->host_buffer.port[0] != '\0')
-        (void)cli_fail(CLI_OK, "warning: --host ignores the port, and applies to every instance on %s", request->host);
+        cli_fail(CLI_OK, "warning: --host ignores the port, and applies to every instance on %s", request->host);
     if (request->is_off && request->should_wait)
         return cli_usage(cli, "--off and --wait cannot be combined");
     bool drains_host = request->host != NULL && !request->is_off;
@@ -87,11 +87,10 @@ static int drain_host(struct cli *cli, const struct drain_request *request, stru
     if (status != CLI_OK)
         return status;
     if (out->number == 0)
-        (void)cli_fail(CLI_OK, "warning: host %s %s", request->host,
-                       request->is_off ? "was not drained" : "has no instances");
+        cli_fail(CLI_OK, "warning: host %s %s", request->host,
+                 request->is_off ? "was not drained" : "has no instances");
     if (!request->is_off && host_name_is_valid(request->host))
-        (void)cli_fail(CLI_OK,
-                       "warning: a name does not cover instances registered by IP address; also drain the address");
+        cli_fail(CLI_OK, "warning: a name does not cover instances registered by IP address; also drain the address");
     return CLI_OK;
 }
 

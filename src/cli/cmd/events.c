@@ -7,7 +7,6 @@
 #include "base/duration.h"
 #include "cli/cmd/table.h"
 #include "cli/input/service.h"
-#include "cli/json.h"
 #include "cli/overrides.h"
 #include "client/cmdline/screen.h"
 #include "cli/stream.h"
@@ -69,17 +68,6 @@ static void write_text(const struct reply *event, struct buf *out)
     buf_putc(out, '\n');
 }
 
-static int print_event(const struct cli *cli, const struct reply *event)
-{
-    struct buf out;
-    buf_init(&out, 0);
-    if (cli->is_json)
-        json_value_line(&out, event);
-    else
-        write_text(event, &out);
-    return cli_print(&out);
-}
-
 struct events_request {
     const char *command; /* AUDIT, or EVENTS for alerts only */
     const char *service; /* NULL for all */
@@ -102,7 +90,7 @@ static int print_recent(struct cli *cli, const struct events_request *request, s
         return status;
     reply_trim_padding(&list);
     for (size_t i = 0; i < list.n && status == CLI_OK; i++)
-        status = print_event(cli, &list.items[i]);
+        status = cli_print_reply(cli, &list.items[i], write_text);
     if (list.n > 0) {
         long long newest = reply_field_number(&list.items[list.n - 1], "number", 0);
         snprintf(stream->from, sizeof(stream->from), "%lld", newest);
@@ -132,7 +120,7 @@ int cli_cmd_events(struct cli *cli, struct args *a)
         request.service = a->operands[0];
     const char *watched = request.service != NULL ? request.service : "*";
     struct stream stream = {
-        .cli = cli, .argv = {"WATCH", watched, request.command}, .argc = 3, .on_object = print_event};
+        .cli = cli, .argv = {"WATCH", watched, request.command}, .argc = 3, .write_text = write_text};
     status = print_recent(cli, &request, &stream);
     if (status != CLI_OK || !should_follow)
         return status;

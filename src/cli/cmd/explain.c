@@ -5,7 +5,6 @@
 #include "base/buf.h"
 #include "cli/cmd/table.h"
 #include "cli/input/instance.h"
-#include "cli/json.h"
 #include "client/cmdline/screen.h"
 #include "model/spec/spec.h"
 
@@ -60,18 +59,13 @@ static int request(struct cli *cli, const struct args *a, struct reply *out)
 int cli_cmd_explain(struct cli *cli, struct args *a)
 {
     struct reply explanation;
-    struct buf out;
     int status = cli_check_operands(cli, a, 1, INSTANCE_OPERANDS_MAX);
     if (status != CLI_OK)
         return status;
     status = request(cli, a, &explanation);
     if (status != CLI_OK)
         return status;
-    buf_init(&out, 0);
-    if (cli->is_json)
-        json_value_line(&out, &explanation);
-    else
-        write_text(&explanation, &out);
+    status = cli_print_reply(cli, &explanation, write_text);
     reply_fini(&explanation);
-    return cli_print(&out);
+    return status;
 }

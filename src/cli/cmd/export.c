@@ -293,7 +293,6 @@ int cli_cmd_export(struct cli *cli, struct args *a)
     }
     if (a->failed)
         return CLI_USAGE;
-    buf_init(&x.last_warnings, 0);
     int status = read_operands(&x, a);
     if (status == CLI_OK)
         status = read_minimum_services(&x);

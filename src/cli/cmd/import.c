@@ -54,8 +54,7 @@ static void write_result(const struct registrar *r, bool is_dry_run, struct buf 
 /* Prints the summary. Returns CLI_REFUSED if the server rejected anything or the output fails, and otherwise CLI_OK. */
 static int print_result(const struct registrar *r, bool is_dry_run)
 {
-    struct buf out;
-    buf_init(&out, 0);
+    struct buf out = {0};
     write_result(r, is_dry_run, &out);
     int status = cli_print(&out);
     int refused = registrar_end(r);

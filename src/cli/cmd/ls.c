@@ -1,18 +1,18 @@
 /* rollcall ls lists the services, or the instances and checks of one service. */
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/buf.h"
 #include "base/duration.h"
+#include "base/xalloc.h"
 #include "cli/cmd/table.h"
 #include "cli/input/endpoint.h"
 #include "cli/input/service.h"
 #include "cli/json.h"
 #include "cli/owners.h"
 #include "client/cmdline/screen.h"
-#include "model/spec/spec.h"
 #include "model/registry/served.h"
+#include "model/spec/spec.h"
 
 enum { KEY_HOST = 1, KEY_OVERRIDES };
 
@@ -33,8 +33,7 @@ static void separate(struct buf *out, const char *separator)
 static void cell_formatted(struct screen_table *t, void (*write)(const struct reply *, struct buf *),
                            const struct reply *object)
 {
-    struct buf text;
-    buf_init(&text, 0);
+    struct buf text = {0};
     write(object, &text);
     screen_cell(t, buf_cstr(&text));
     buf_fini(&text);
@@ -393,10 +392,9 @@ static void append_expired(const struct cli *cli, struct reply *list)
 {
     struct reply down;
     cli_fetch_optional(cli, "EXPLAIN", NULL, &down);
-    struct reply *items = down.n > 0 ? realloc(list->items, (list->n + down.n) * sizeof(*items)) : NULL;
-    if (items != NULL) {
-        memcpy(items + list->n, down.items, down.n * sizeof(*items));
-        list->items = items;
+    if (down.n > 0) {
+        list->items = xrealloc(list->items, (list->n + down.n) * sizeof(*list->items));
+        memcpy(list->items + list->n, down.items, down.n * sizeof(*list->items));
         list->n += down.n;
         down.n = 0; /* The list owns the items now. */
     }
@@ -505,7 +503,7 @@ int cli_cmd_ls(struct cli *cli, struct args *a)
 {
     struct ls_request request;
     struct reply list;
-    struct buf out;
+    struct buf out = {0};
     bool is_cluster = false;
     int status = parse_request(cli, a, &request);
     if (status != CLI_OK)
@@ -520,7 +518,6 @@ int cli_cmd_ls(struct cli *cli, struct args *a)
         keep_labelled(&list, request.service.label);
     if (request.kind == LS_INSTANCES && list.n > 0)
         is_cluster = owners_fetch(cli, request.service.name, &list);
-    buf_init(&out, 0);
     if (cli->is_json)
         json_list(&out, &list);
     else

@@ -39,8 +39,7 @@ static void write_test(const struct reply *result, struct buf *out)
 static int fail_test(const struct reply *result)
 {
     const char *remedy = reply_field_text(result, "remedy", "");
-    struct buf message;
-    buf_init(&message, 0);
+    struct buf message = {0};
     screen_text(&message, reply_field_text(result, "reason", ""));
     if (remedy[0] != '\0') {
         buf_puts(&message, "\nrollcall: ");
@@ -54,13 +53,7 @@ static int fail_test(const struct reply *result)
 /* Prints the reply to NOTIFY TEST. Returns CLI_OK only if the message was delivered and the output was written. */
 static int show_test(const struct cli *cli, const struct reply *result)
 {
-    struct buf out;
-    buf_init(&out, 0);
-    if (cli->is_json)
-        json_value_line(&out, result);
-    else
-        write_test(result, &out);
-    int status = cli_print(&out);
+    int status = cli_print_reply(cli, result, write_test);
     if (status != CLI_OK || reply_field_is_true(result, "delivered"))
         return status;
     if (cli->is_json)
@@ -108,12 +101,11 @@ static void write_table(const struct reply *list, struct buf *out)
 static int list(struct cli *cli)
 {
     struct reply r;
-    struct buf out;
+    struct buf out = {0};
     const char *const argv[] = {"NOTIFY"};
     int status = cli_request(cli, argv, 1, REPLY_LIST, &r);
     if (status != CLI_OK)
         return status;
-    buf_init(&out, 0);
     if (cli->is_json)
         json_list(&out, &r);
     else if (r.n == 0)

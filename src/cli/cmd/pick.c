@@ -44,7 +44,7 @@ int cli_cmd_pick(struct cli *cli, struct args *a)
     const struct arg_row *row;
     struct service_operand service;
     struct reply r;
-    struct buf out;
+    struct buf out = {0};
     while ((row = cli_next_option(cli, a)) != NULL) {
         if (n == 6) /* The last two are for the tag in a DNS name. */
             return cli_usage(cli, "unexpected --%s: give --tag and --port at most once each", row->name);
@@ -66,7 +66,6 @@ int cli_cmd_pick(struct cli *cli, struct args *a)
         return status;
     if (!is_pick(&r))
         return cli_unexpected_reply(&r);
-    buf_init(&out, 0);
     write_pick(cli, &r, &out);
     status = cli_print(&out);
     reply_fini(&r);

@@ -96,8 +96,7 @@ static void write_query_json(struct buf *out, const struct reply *query, const c
 static int print_queries(struct query_view *v, const struct query_source *s)
 {
     const struct reply *queries = reply_field_list(&s->last, "queries");
-    struct buf out;
-    buf_init(&out, 0);
+    struct buf out = {0};
     for (size_t i = 0; i < queries->n && v->n_printed < v->count; i++) {
         if (v->cli->is_json)
             write_query_json(&out, &queries->items[i], s->node);
@@ -111,8 +110,7 @@ static int print_queries(struct query_view *v, const struct query_source *s)
 /* Merges and sorts the rankings of all sources, and prints their first --count rows. Returns an exit status. */
 static int print_rankings(struct query_view *v)
 {
-    struct buf out;
-    buf_init(&out, 0);
+    struct buf out = {0};
     rankings_finish(&v->rankings, v->count);
     if (v->cli->is_json)
         rankings_write_json(&v->rankings, &out);
@@ -162,7 +160,7 @@ static int fetch(const struct query_view *v, struct query_source *s, struct err 
     if (request_queries(v, s, &r, e) != 0)
         return CLI_UNREACHABLE;
     if (r.type != REPLY_LIST) {
-        (void)err_set(e, ERR_FORMAT, "%s", r.type == REPLY_ERROR ? r.text : "unexpected reply to QUERIES");
+        err_set(e, ERR_FORMAT, "%s", r.type == REPLY_ERROR ? r.text : "unexpected reply to QUERIES");
         reply_fini(&r);
         return CLI_REFUSED;
     }

@@ -258,8 +258,7 @@ static void write_text(const struct restore *r, struct buf *out)
 /* Prints the summary. Returns CLI_REFUSED if the server rejected anything or the output fails, and otherwise CLI_OK. */
 static int print_result(const struct restore *r)
 {
-    struct buf out;
-    buf_init(&out, 0);
+    struct buf out = {0};
     if (r->registrar.cli->is_json)
         write_json(r, &out);
     else
@@ -281,7 +280,6 @@ static int restore_private(struct restore *r, struct client *c)
                                           .is_dry_run = r->is_dry_run,
                                           .is_forced = r->is_forced,
                                           .skips_missing = r->is_same_registry && !r->includes_deregistered};
-    buf_init(&r->private.report, 0);
     int status = private_settings_restore(&r->private, c);
     xbuf_check(&r->private.report);
     return status;

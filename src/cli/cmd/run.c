@@ -9,13 +9,13 @@
  * registration, the child keeps running and the registration is retried (cli/keepalive.c). If the port never opens or
  * the first registration is invalid, the child is terminated and the command fails. */
 #include <stdio.h>
-#include <string.h>
 #include <unistd.h>
 
 #include "base/clock.h"
 #include "base/duration.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "cli/child.h"
 #include "cli/cmd/table.h"
 #include "cli/keepalive.h"
@@ -119,7 +119,7 @@ static int read_options(struct run *r, struct args *a)
 static bool is_port_open(const struct run *r)
 {
     char host[HOST_NAME_LEN_MAX + 1];
-    snprintf(host, sizeof(host), "%.*s", (int)strcspn(r->registration.address, ","), r->registration.address);
+    CSTR_COPY_UNTIL(host, r->registration.address, ",");
     int fd = client_connect(host, r->registration.port, PROBE_TIMEOUT_MS, NULL);
     if (fd >= 0)
         close(fd);

@@ -35,11 +35,10 @@ static void write_table(const struct reply *silences, struct buf *out)
 static int list_silences(struct cli *cli)
 {
     struct reply silences;
-    struct buf out;
+    struct buf out = {0};
     int status = cli_request(cli, (const char *const[]){"SILENCE"}, 1, REPLY_LIST, &silences);
     if (status != CLI_OK)
         return status;
-    buf_init(&out, 0);
     if (cli->is_json)
         json_list(&out, &silences);
     else if (silences.n == 0)

@@ -1,8 +1,8 @@
 /* rollcall status: prints the server's INFO as aligned text or JSON. For a cluster, adds node and etcd tables. */
-#include <ctype.h>
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/text/ascii.h"
 #include "cli/cluster_status.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
@@ -66,7 +66,7 @@ static void begin_section(struct status_printer *p, char *title)
     end_section(p);
     p->is_in_cluster = strcmp(title, "Cluster") == 0;
     if (p->cli->is_json) {
-        title[0] = (char)tolower((unsigned char)title[0]);
+        title[0] = ascii_to_lower(title[0]);
         json_name(&p->json, title);
         json_open(&p->json, NULL, '{');
     } else {
@@ -133,7 +133,7 @@ int cli_cmd_status(struct cli *cli, struct args *a)
     const char *argv[2] = {"INFO"};
     size_t n = 1;
     struct reply info;
-    struct buf out;
+    struct buf out = {0};
     int status = cli_check_operands(cli, a, 0, 1);
     if (status != CLI_OK)
         return status;
@@ -142,7 +142,6 @@ int cli_cmd_status(struct cli *cli, struct args *a)
     status = cli_request(cli, argv, n, REPLY_TEXT, &info);
     if (status != CLI_OK)
         return status;
-    buf_init(&out, 0);
     write_info(cli, info.text, a->n_operands == 0, &out);
     reply_fini(&info);
     return cli_print(&out);

@@ -42,8 +42,7 @@ static int compare_by_name(const void *a, const void *b)
 
 static void add_row(struct screen_table *table, const struct reply *token)
 {
-    struct buf changed;
-    buf_init(&changed, 0);
+    struct buf changed = {0};
     if (is_stored(token))
         screen_time(&changed, reply_field_number(token, "time_us", 0), true);
     else
@@ -58,13 +57,12 @@ static void add_row(struct screen_table *table, const struct reply *token)
 static int list(struct cli *cli)
 {
     struct reply tokens;
-    struct buf out;
+    struct buf out = {0};
     int status = fetch_list(cli, &tokens);
     if (status != CLI_OK)
         return status;
     if (tokens.n > 0)
         qsort(tokens.items, tokens.n, sizeof(*tokens.items), compare_by_name);
-    buf_init(&out, 0);
     if (cli->is_json) {
         json_list(&out, &tokens);
     } else if (tokens.n == 0) {
@@ -125,17 +123,16 @@ static int confirm_last_admin(const struct token_args *args, const struct name_f
 {
     if (!facts->is_admin || facts->has_other_admin)
         return CLI_OK;
-    (void)cli_fail(CLI_OK,
-                   "\"%s\" is the last admin token. The server stays closed, and only root on its host can create "
-                   "another; see rollcall(1).",
-                   args->name);
+    cli_fail(CLI_OK,
+             "\"%s\" is the last admin token. The server stays closed, and only root on its host can create "
+             "another; see rollcall(1).",
+             args->name);
     return token_confirm(args);
 }
 
 static int print_revoked(const struct cli *cli, const char *name)
 {
-    struct buf out;
-    buf_init(&out, 0);
+    struct buf out = {0};
     if (cli->is_json) {
         struct json j = json_line(&out);
         json_text(&j, "event", "token_revoked");
@@ -193,8 +190,7 @@ static int create(struct cli *cli, const struct args *a, struct token_args *args
     for (int i = 1; i < a->n_operands; i++)
         if (a->operands[i][0] == '\0' || strpbrk(a->operands[i], " \t\r\n#") != NULL)
             return cli_usage(cli, "invalid argument \"%s\": expected one word without '#'", a->operands[i]);
-    struct buf rights;
-    buf_init(&rights, 0);
+    struct buf rights = {0};
     for (int i = 2; i < a->n_operands; i++)
         buf_printf(&rights, "%s%s", i > 2 ? " " : "", a->operands[i]);
     args->rights = xbuf_cstr(&rights);

@@ -5,7 +5,6 @@
 #include "base/text/cstr.h"
 #include "cli/cmd/table.h"
 #include "cli/input/service.h"
-#include "cli/json.h"
 #include "cli/overrides.h"
 #include "client/cmdline/screen.h"
 #include "cli/stream.h"
@@ -67,20 +66,9 @@ static void write_text(const struct reply *change, struct buf *out)
     buf_putc(out, '\n');
 }
 
-static int print_change(const struct cli *cli, const struct reply *change)
-{
-    struct buf out;
-    buf_init(&out, 0);
-    if (cli->is_json)
-        json_value_line(&out, change);
-    else
-        write_text(change, &out);
-    return cli_print(&out);
-}
-
 int cli_cmd_watch(struct cli *cli, struct args *a)
 {
-    struct stream s = {.cli = cli, .argv = {"WATCH"}, .argc = 1, .on_object = print_change};
+    struct stream s = {.cli = cli, .argv = {"WATCH"}, .argc = 1, .write_text = write_text};
     while (cli_next_option(cli, a) != NULL)
         CSTR_COPY(s.from, a->value);
     int status = cli_check_operands(cli, a, 0, 1);

@@ -109,7 +109,7 @@ static enum fault test_server(const struct containers *c, const char *address, s
     if (is_awaited(c, address))
         return FAULT_NONE;
     if (doctor_is_loopback(address)) {
-        (void)err_set(cause, ERR_IO, "in a container, this address is the container itself");
+        err_set(cause, ERR_IO, "in a container, this address is the container itself");
         return FAULT_OTHER;
     }
     if (!doctor_resolves_domain(c->d, address, cause)) {
@@ -186,7 +186,7 @@ static void report_listeners(struct containers *c)
     if (len == 0)
         return;
     char current[DOCTOR_LISTEN_MAX];
-    server_info_field(buf_cstr(&c->d->info), "dns_listen", current, sizeof(current));
+    doctor_info(c->d, "dns_listen", current, sizeof(current));
     if (current[0] == '\0') /* --dns */
         snprintf(current, sizeof(current), "%s:%s", c->d->address, c->d->port);
     doctor_advise_config(c->d, "restart");

@@ -16,10 +16,12 @@
 
 #include "base/io/file.h"
 #include "base/must.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/text/host_port.h"
-#include "cli/doctor/snippet.h"
-#include "client/cmdline/screen.h"
 #include "base/text/number.h"
+#include "cli/json.h"
+#include "client/cmdline/screen.h"
 
 #define TEXT_MAX    1024
 #define STATE_WIDTH 8
@@ -39,10 +41,9 @@ void doctor_advise(struct doctor *d, const char *snippet)
                                      .servers = nodes,
                                      .n_servers = doctor_find_nodes(d, nodes),
                                      .config = config};
-    struct buf text;
+    struct buf text = {0};
     doctor_safe_search_list(d, search);
     doctor_config_path(d, config);
-    buf_init(&text, 0);
     must(snippet_find(snippet, &text));
     snippet_fill(buf_cstr(&text), &v, &d->advice);
     buf_fini(&text);
@@ -57,7 +58,7 @@ static bool is_dev(struct doctor *d)
 
 void doctor_config_path(struct doctor *d, char out[PATH_MAX])
 {
-    server_info_field(buf_cstr(&d->info), "config_file", out, PATH_MAX);
+    doctor_info(d, "config_file", out, PATH_MAX);
     if (out[0] == '\0')
         strcpy(out, is_dev(d) ? "rollcalld.conf" : ROLLCALL_CONFIG);
 }
@@ -65,7 +66,7 @@ void doctor_config_path(struct doctor *d, char out[PATH_MAX])
 void doctor_advise_config(struct doctor *d, const char *action)
 {
     char path[PATH_MAX];
-    bool is_reported = server_info_field(buf_cstr(&d->info), "config_file", path, sizeof(path));
+    bool is_reported = doctor_info(d, "config_file", path, sizeof(path));
     bool has_no_file = is_reported && path[0] == '\0'; /* a new file requires a restart */
     doctor_config_path(d, path);
     buf_printf(&d->advice, "# File: %s\n# Then: ", path);
@@ -78,7 +79,7 @@ void doctor_advise_config(struct doctor *d, const char *action)
 void doctor_advise_listen(struct doctor *d, const char *address)
 {
     char list[DOCTOR_LISTEN_MAX];
-    server_info_field(buf_cstr(&d->info), "dns_listen", list, sizeof(list));
+    doctor_info(d, "dns_listen", list, sizeof(list));
     doctor_advise_config(d, "restart");
     buf_puts(&d->advice, "[dns]\nlisten = ");
     if (list[0] != '\0')
@@ -106,8 +107,7 @@ static void write_json(const struct doctor *d, enum doctor_state state, const ch
                        struct buf *out)
 {
     buf_puts(out, d->n_findings > 0 ? ",\n " : " ");
-    struct json j = json_begin(out, false);
-    json_open(&j, NULL, '{');
+    struct json j = json_line(out);
     json_text(&j, "check", d->check);
     json_text(&j, "state", state_names[state]);
     json_text(&j, "message", message);
@@ -172,11 +172,10 @@ void doctor_report(struct doctor *d, enum doctor_state state, const char *fmt, .
     va_end(args);
 
     struct snippet fix = {.lines = ""};
-    (void)buf_cstr(&d->advice); /* terminates the data */
+    buf_cstr(&d->advice); /* terminates the data */
     if (d->advice.len > 0)
         snippet_split((char *)d->advice.data, &fix);
-    struct buf out;
-    buf_init(&out, 0);
+    struct buf out = {0};
     if (d->cli->is_json)
         write_json(d, state, message, &fix, &out);
     else
@@ -189,6 +188,11 @@ void doctor_report(struct doctor *d, enum doctor_state state, const char *fmt, .
     buf_reset(&d->advice);
     d->n_findings++;
     d->worst = MAX(d->worst, state);
+}
+
+bool doctor_info(struct doctor *d, const char *name, char *out, size_t cap)
+{
+    return server_info_field(buf_cstr(&d->info), name, out, cap);
 }
 
 /* ── system files and sockets ── */
@@ -242,9 +246,9 @@ void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX])
 {
     static const char ede_other[] = "0 (";
     const char *reason = buf_cstr(&r->reason);
-    if (strncmp(reason, ede_other, strlen(ede_other)) == 0) { /* For EDE 0 (Other), only the text is informative. */
+    if (ascii_has_prefix(reason, ede_other)) { /* For EDE 0 (Other), only the text is informative. */
         const char *text = reason + strlen(ede_other);
-        snprintf(out, DOCTOR_NAME_MAX, "%.*s", (int)strcspn(text, ")"), text);
+        cstr_copy_until(out, DOCTOR_NAME_MAX, text, ")");
     } else if (reason[0] != '\0') {
         snprintf(out, DOCTOR_NAME_MAX, "%s, EDE %s", r->status, reason);
     } else {
@@ -276,7 +280,7 @@ bool doctor_resolves_domain(const struct doctor *d, const char *address, struct 
     char reason[DOCTOR_NAME_MAX];
     doctor_reason(&r, reason);
     if (!has_soa)
-        (void)err_set(cause, code_of(r.ede), "%s", reason);
+        err_set(cause, code_of(r.ede), "%s", reason);
     dns_response_fini(&r);
     return has_soa;
 }
@@ -290,7 +294,7 @@ void doctor_query_version(const struct doctor *d, const char *address, char out[
         return;
     char *quoted = dns_response_find(&r, DNS_TXT, DNS_CH);
     if (quoted != NULL)
-        snprintf(out, DOCTOR_NAME_MAX, "%.*s", (int)strcspn(quoted + 1, "\""), quoted + 1);
+        cstr_copy_until(out, DOCTOR_NAME_MAX, quoted + 1, "\"");
     free(quoted);
     dns_response_fini(&r);
 }
@@ -299,7 +303,7 @@ bool doctor_is_rollcalld(const struct doctor *d, const char *address)
 {
     char program[DOCTOR_NAME_MAX];
     doctor_query_version(d, address, program);
-    return strncmp(program, "rollcall", strlen("rollcall")) == 0;
+    return ascii_has_prefix(program, "rollcall");
 }
 
 bool doctor_upstream(struct doctor *d, unsigned index, char address[INFO_ITEM_TEXT_MAX], char host[CLIENT_ADDRESS_MAX],
@@ -322,7 +326,7 @@ bool doctor_has_upstream(struct doctor *d, const char *host, const char *port)
 
 bool doctor_is_loopback(const char *address)
 {
-    return strncmp(address, "127.", strlen("127.")) == 0 || strcmp(address, "::1") == 0;
+    return ascii_has_prefix(address, "127.") || strcmp(address, "::1") == 0;
 }
 
 bool doctor_split_address(const char *text, char host[CLIENT_ADDRESS_MAX], char port[DOCTOR_PORT_MAX])

@@ -86,6 +86,8 @@ void doctor_safe_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX]
 /* Returns true if the C library searches the service domain, so that short names such as "web" resolve. */
 bool doctor_searches_services(const struct doctor *d);
 
+/* Copies a field of the server's INFO, like server_info_field. */
+bool doctor_info(struct doctor *d, const char *name, char *out, size_t cap);
 /* Opens a system file under --root for reading. Returns NULL on failure. */
 FILE *doctor_open(const struct doctor *d, const char *path);
 /* Reads a system file under --root, truncating it to fit. On failure, sets `out` to "" and returns false. */

@@ -63,7 +63,7 @@ static void set_gateway(struct engine *e, const char *cidr, uint32_t offset)
 {
     char text[INET_ADDRSTRLEN];
     struct in_addr address;
-    snprintf(text, sizeof(text), "%.*s", (int)strcspn(cidr, "/"), cidr);
+    CSTR_COPY_UNTIL(text, cidr, "/");
     if (inet_pton(AF_INET, text, &address) != 1)
         return;
     address.s_addr = htonl(ntohl(address.s_addr) + offset);
@@ -103,7 +103,7 @@ static void read_docker_config(const json_t *config, struct engine *e)
     if (bip != NULL)
         set_gateway(e, bip, 0);
     const char *bridge = json_string_value(json_object_get(config, "bridge"));
-    if (bridge == NULL || bridge[0] == '\0')
+    if (cstr_is_empty(bridge))
         bridge = "docker0";
     find_bridge(bridge, e);
     if (strcmp(bridge, "none") == 0) /* Docker's other networks reach the host's loopback addresses. */
@@ -124,7 +124,7 @@ void engine_find_docker(const struct doctor *d, struct engine *out)
     *out = (struct engine){.name = "Docker", .gateway = DOCKER_GATEWAY};
     /* The program `docker` proves nothing, because it may talk to another machine. */
     out->is_installed = has_program(d, "dockerd") || can_access(d, "/run/docker", F_OK);
-    (void)doctor_read(d, DOCKER_CONFIG, text);
+    doctor_read(d, DOCKER_CONFIG, text);
     json_t *config = json_loads(text, 0, NULL);
     read_docker_config(config, out);
     json_decref(config);
@@ -178,7 +178,7 @@ static void read_toml_servers(const char *at, struct engine *e)
 static void read_podman_config(const struct doctor *d, const char *path, struct engine *e)
 {
     char text[DOCTOR_FILE_MAX];
-    (void)doctor_read(d, path, text);
+    doctor_read(d, path, text);
     const char *subnet = find_toml_value(text, "default_subnet");
     if (subnet != NULL)
         set_gateway(e, subnet + strspn(subnet, " \t\"'"), 1);

@@ -8,6 +8,8 @@
 #include <strings.h>
 
 #include "base/array.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 
 #define RESOLVED_SOCKET "/run/systemd/resolve/io.systemd.Resolve"
 #define NSCD_SOCKET     "/run/nscd/socket"
@@ -34,15 +36,15 @@ void doctor_nsswitch(struct doctor *d)
 {
     char text[DOCTOR_FILE_MAX], hostname[DOCTOR_NAME_MAX], name[DOCTOR_NAME_MAX + 8];
     struct nss_result path;
-    (void)doctor_read(d, "/etc/hostname", text);
-    snprintf(hostname, sizeof(hostname), "%.*s", (int)strcspn(text, "\n"), text);
+    doctor_read(d, "/etc/hostname", text);
+    CSTR_COPY_UNTIL(hostname, text, "\n");
     snprintf(name, sizeof(name), "name.%s", d->domain);
     const struct nss_lookup q = {
         .name = d->service[0] != '\0' ? d->service : name,
         .hostname = hostname,
         .is_resolved_active = doctor_is_listening(d, RESOLVED_SOCKET),
     };
-    (void)doctor_read(d, "/etc/nsswitch.conf", text);
+    doctor_read(d, "/etc/nsswitch.conf", text);
     nss_evaluate(text, &q, &path);
     if (path.outcome == NSS_NO_DNS) {
         doctor_advise(d, "nsswitch");
@@ -115,7 +117,7 @@ static void advise_local_resolver(struct doctor *d, const char *server)
     char program[DOCTOR_NAME_MAX] = "";
     doctor_query_version(d, server, program);
     for (size_t i = 0; i < ARRAY_LEN(programs); i++) {
-        if (strncmp(program, programs[i].program, strlen(programs[i].program)) == 0) {
+        if (ascii_has_prefix(program, programs[i].program)) {
             doctor_advise(d, programs[i].snippet);
             return;
         }
@@ -133,7 +135,7 @@ static bool server_reads_resolv_conf(struct doctor *d)
     char files[DOCTOR_LISTEN_MAX], path[PATH_MAX];
     char *rest = NULL;
     snprintf(path, sizeof(path), "%s/etc/resolv.conf", d->root);
-    server_info_field(buf_cstr(&d->info), "upstream_files", files, sizeof(files));
+    doctor_info(d, "upstream_files", files, sizeof(files));
     for (const char *file = strtok_r(files, ",", &rest); file != NULL; file = strtok_r(NULL, ",", &rest))
         if (strcmp(file, path) == 0)
             return true;
@@ -145,7 +147,7 @@ static bool server_reads_resolv_conf(struct doctor *d)
 static bool server_keeps_upstreams(struct doctor *d)
 {
     char source[DOCTOR_LISTEN_MAX];
-    server_info_field(buf_cstr(&d->info), "upstream_source", source, sizeof(source));
+    doctor_info(d, "upstream_source", source, sizeof(source));
     return source[0] != '\0';
 }
 
@@ -166,7 +168,7 @@ void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX])
 static bool may_be_held_by_vpn(struct doctor *d)
 {
     char fallback[DOCTOR_LISTEN_MAX];
-    server_info_field(buf_cstr(&d->info), "upstream_fallback", fallback, sizeof(fallback));
+    doctor_info(d, "upstream_fallback", fallback, sizeof(fallback));
     return server_reads_resolv_conf(d) && fallback[0] != '\0';
 }
 
@@ -260,7 +262,7 @@ static bool caches_hosts(const struct doctor *d)
 {
     char text[DOCTOR_FILE_MAX], word[8], *rest = NULL;
     bool is_enabled = false;
-    (void)doctor_read(d, "/etc/nscd.conf", text);
+    doctor_read(d, "/etc/nscd.conf", text);
     for (char *line = strtok_r(text, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
         if (sscanf(line, " enable-cache hosts %7s", word) == 1)
             is_enabled = strcmp(word, "yes") == 0;

@@ -7,10 +7,10 @@
 
 #include "cli/doctor/host_files.h"
 
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 
 #define SPACES " \t\r"
@@ -34,7 +34,7 @@ static bool is_mdns_name(const char *name, bool is_minimal)
 
 static bool is_mdns_module(const char *module)
 {
-    return strncmp(module, "mdns", strlen("mdns")) == 0;
+    return ascii_has_prefix(module, "mdns");
 }
 
 /* Predicts the status that an NSS module returns for a name that exists only in DNS. */
@@ -97,11 +97,11 @@ static void evaluate_modules(const char *at, const struct nss_lookup *q, struct 
     for (at += strspn(at, SPACES); *at != '\0'; at += strspn(at, SPACES)) {
         char module[sizeof(out->module)], actions[256] = "";
         size_t len = strcspn(at, SPACES "[");
-        snprintf(module, sizeof(module), "%.*s", (int)len, at);
+        CSTR_COPY_N(module, at, len);
         at += len + strspn(at + len, SPACES);
         if (*at == '[') {
             len = strcspn(at, "]");
-            snprintf(actions, sizeof(actions), "%.*s", (int)len, at);
+            CSTR_COPY_N(actions, at, len);
             at += len;
             if (*at == ']')
                 at++;
@@ -125,7 +125,7 @@ void nss_evaluate(char *text, const struct nss_lookup *q, struct nss_result *out
     for (char *line = strtok_r(text, "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest)) {
         line += strspn(line, SPACES);
         line[strcspn(line, "#")] = '\0';
-        if (strncmp(line, database, strlen(database)) == 0) {
+        if (ascii_has_prefix(line, database)) {
             evaluate_modules(line + strlen(database), q, out);
             return;
         }

@@ -244,7 +244,7 @@ static bool check_lookup(struct doctor *d, const char *name, struct buf *expecte
     struct buf resolved;
     doctor_resolve(d, name, false, &resolved);
     buf_putc(&resolved, '\n');
-    (void)xbuf_cstr(&resolved); /* terminates the data */
+    xbuf_cstr(&resolved); /* terminates the data */
     const char *unexpected = find_unexpected(d, (char *)resolved.data, expected);
     if (unexpected == NULL)
         doctor_report(d, DOCTOR_OK, "the system resolver resolves %s: %s", name, (const char *)resolved.data);
@@ -262,7 +262,7 @@ static bool check_lookup(struct doctor *d, const char *name, struct buf *expecte
 static void check_short_name(struct doctor *d, struct buf *expected)
 {
     if (doctor_searches_services(d))
-        (void)check_lookup(d, d->requested_name, expected, true);
+        check_lookup(d, d->requested_name, expected, true);
     else
         doctor_report(d, DOCTOR_OK,
                       "programs need the full name %s; as a search domain, %s would let services capture other names",
@@ -271,7 +271,7 @@ static void check_short_name(struct doctor *d, struct buf *expected)
 
 void doctor_lookup(struct doctor *d)
 {
-    struct buf expected;
+    struct buf expected = {0};
     char reason[DOCTOR_NAME_MAX];
     if (d->root[0] != '\0')
         return; /* libc would ignore --root and read this host's files */
@@ -281,7 +281,6 @@ void doctor_lookup(struct doctor *d)
             "lookup skipped: found no service with a healthy instance; run `rollcall doctor NAME` to test a name");
         return;
     }
-    buf_init(&expected, 0);
     query_server(d, &expected, reason);
     if (expected.len <= strlen("\n")) {
         int len = relative_name_len(d);

@@ -49,7 +49,7 @@ static void read_host_domain(const struct doctor *d, char out[DOCTOR_SEARCH_MAX]
 {
     char name[DOCTOR_FILE_MAX] = "";
     if (d->root[0] != '\0')
-        (void)doctor_read(d, "/etc/hostname", name);
+        doctor_read(d, "/etc/hostname", name);
     else
         (void)gethostname(name, HOST_NAME_MAX + 1);
     name[strcspn(name, "\n")] = '\0';

@@ -8,6 +8,8 @@
 
 #include "base/array.h"
 #include "base/minmax.h"
+#include "base/text/ascii.h"
+#include "base/xalloc.h"
 #include "cli/cluster_status.h"
 #include "cli/doctor/engines.h"
 
@@ -34,7 +36,7 @@ static bool is_wanted_domain(const struct doctor *d, const char *domain, const c
  * d->requested_name. Falls back to the first domain, or to "" if INFO lists none. */
 static void pick_server_domain(struct doctor *d, const char *preferred, char out[DOCTOR_NAME_MAX])
 {
-    server_info_field(buf_cstr(&d->info), "domain_0", out, DOCTOR_NAME_MAX);
+    doctor_info(d, "domain_0", out, DOCTOR_NAME_MAX);
     char domain[DOCTOR_NAME_MAX];
     for (unsigned i = 1; server_info_row(buf_cstr(&d->info), "domain_", i, domain, sizeof(domain)); i++)
         if (is_wanted_domain(d, domain, preferred))
@@ -54,7 +56,7 @@ bool doctor_info_lists(struct doctor *d, const char *field, const char *host, co
 {
     char list[DOCTOR_LISTEN_MAX], item_host[CLIENT_ADDRESS_MAX], item_port[DOCTOR_PORT_MAX];
     char *rest = NULL;
-    server_info_field(buf_cstr(&d->info), field, list, sizeof(list));
+    doctor_info(d, field, list, sizeof(list));
     for (const char *item = strtok_r(list, ",", &rest); item != NULL; item = strtok_r(NULL, ",", &rest)) {
         if (!doctor_split_address(item, item_host, item_port))
             continue;
@@ -80,7 +82,7 @@ static void choose_address(struct doctor *d, const struct client *c)
     client_local_address(c, local);
     /* Loopback addresses may differ, for example 127.0.0.1 and 127.0.1.1. */
     d->is_server_local = strcmp(d->server, local) == 0 || doctor_is_loopback(d->server);
-    server_info_field(buf_cstr(&d->info), "dns_listen", list, sizeof(list));
+    doctor_info(d, "dns_listen", list, sizeof(list));
     char *rest = NULL;
     for (const char *item = strtok_r(list, ",", &rest); item != NULL; item = strtok_r(NULL, ",", &rest)) {
         if (!doctor_split_address(item, host, port))
@@ -182,7 +184,6 @@ static bool find_node(const struct doctor *d, const char *item, struct snippet_s
     struct client c;
     options.server = info_item_text(item, "address", address);
     client_init(&c, &options);
-    buf_init(&node.info, 0);
     if (info_item_number(item, "live")) {
         if (fetch_info(&c, &node.info, &e) == 0)
             choose_address(&node, &c);
@@ -245,7 +246,7 @@ static bool find_by_dns(struct doctor *d, bool accepts_cache)
 static void check_port(struct doctor *d)
 {
     struct dns_response r;
-    bool is_server_expected_here = strncmp(d->cli->client.server, "127.", strlen("127.")) == 0;
+    bool is_server_expected_here = ascii_has_prefix(d->cli->client.server, "127.");
     if (!is_server_expected_here)
         return;
     if (doctor_query(d, (struct dns_query){.address = "127.0.0.1", .name = ".", .type = DNS_NS}, &r, NULL) != 0)
@@ -286,7 +287,7 @@ static void report_missing_listeners(struct doctor *d)
     char list[DOCTOR_LISTEN_MAX], path[PATH_MAX], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX];
     char *rest = NULL;
     doctor_config_path(d, path);
-    server_info_field(buf_cstr(&d->info), "missing_listen", list, sizeof(list));
+    doctor_info(d, "missing_listen", list, sizeof(list));
     for (const char *item = strtok_r(list, ",", &rest); item != NULL; item = strtok_r(NULL, ",", &rest)) {
         if (doctor_split_address(item, host, port) && doctor_awaits_bridge(d, host))
             continue;
@@ -304,8 +305,8 @@ void doctor_server(struct doctor *d)
     int rc = doctor_find_server(d, &e);
     if (rc == 0 && d->info.len > 0 && client->server_file != NULL)
         doctor_report(d, DOCTOR_OK, "%s lists the servers %s", client->server_file, client->server);
-    server_info_field(buf_cstr(&d->info), "dns_listen", listen, sizeof(listen));
-    server_info_field(buf_cstr(&d->info), "rollcall_version", version, sizeof(version));
+    doctor_info(d, "dns_listen", listen, sizeof(listen));
+    doctor_info(d, "rollcall_version", version, sizeof(version));
     if (rc != 0) {
         report_unreachable(d, &e);
     } else if (d->address[0] == '\0') {
@@ -465,10 +466,10 @@ static void check_etcd_sync(struct doctor *d)
                       {"export_stalled", "the export of services to etcd is stalled"}};
     for (size_t i = 0; i < ARRAY_LEN(directions); i++) {
         char cause[256];
-        server_info_field(buf_cstr(&d->info), directions[i].row, cause, sizeof(cause));
+        doctor_info(d, directions[i].row, cause, sizeof(cause));
         if (cause[0] == '\0')
             continue;
-        buf_printf(&d->advice, "%s", ETCD_ADVICE);
+        buf_puts(&d->advice, ETCD_ADVICE);
         doctor_report(d, DOCTOR_WARNING, "%s: %s", directions[i].detail, cause);
     }
 }
@@ -485,15 +486,14 @@ void doctor_etcd(struct doctor *d)
     server_info_field(cluster, "fresh", fresh, sizeof(fresh));
     server_info_field(cluster, "etcd_failing", failing, sizeof(failing));
     if (strcmp(fresh, "0") == 0) {
-        buf_printf(&d->advice, "%s", ETCD_ADVICE);
+        buf_puts(&d->advice, ETCD_ADVICE);
         doctor_report(d, DOCTOR_ERROR,
                       "the server has lost contact with etcd; it serves its last known data and rejects changes: %s",
                       failing);
     }
     cluster_summary_init(&summary);
-    char *text = strdup(cluster);
-    if (text != NULL)
-        cluster_summary_parse(&summary, text);
+    char *text = xstrdup(cluster);
+    cluster_summary_parse(&summary, text);
     free(text);
     cluster_summary_warn(&summary, warn, d);
     cluster_summary_fini(&summary);

@@ -151,7 +151,7 @@ static const char *consume_header(char **text, const char *prefix)
 void snippet_split(char *text, struct snippet *out)
 {
     out->file = consume_header(&text, "File: ");
-    (void)consume_header(&text, "With: ");
+    consume_header(&text, "With: ");
     out->command = consume_header(&text, "Then: ");
     out->lines = text;
 }

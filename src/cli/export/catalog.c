@@ -416,8 +416,7 @@ static int compare_names(const void *a, const void *b)
 /* Adds the names of all services that the server lists. */
 static int read_names(struct client *c, struct name_list *names, struct err *e)
 {
-    struct buf request;
-    buf_init(&request, 0);
+    struct buf request = {0};
     client_encode(&request, (const char *const[]){"LIST"}, 1);
     int rc = client_send(c, &request, e);
     buf_fini(&request);
@@ -462,8 +461,7 @@ static void names_sort(struct name_list *names)
 static int read_batch(struct client *c, char *const *names, size_t n, const struct catalog_reader *reader,
                       struct collection *scratch, struct err *e)
 {
-    struct buf requests;
-    buf_init(&requests, 0);
+    struct buf requests = {0};
     for (size_t i = 0; i < n; i++) {
         const char *argv[3] = {"LIST", names[i], "SECRETS"};
         size_t argc = 3;

@@ -7,13 +7,14 @@
 #include <string.h>
 
 #include "base/io/clock.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "cli/child.h"
 #include "cli/export/catalog.h"
 #include "cli/export/output.h"
 #include "cli/json.h"
-#include "client/cmdline/screen.h"
 #include "cli/signals.h"
+#include "client/cmdline/screen.h"
 
 #define COMMAND_MAX_MS 60000 /* the command is killed after this time, because it blocks further exports */
 
@@ -115,12 +116,11 @@ static void print_warnings(struct export_job *job)
     buf_reset(last);
     buf_append(last, job->warnings.data, job->warnings.len);
     for (const char *at = buf_cstr(&job->warnings); *at != '\0'; at += strcspn(at, "\n") + 1) {
-        struct buf line;
+        struct buf line = {0};
         char warning[FORMAT_TEXT_MAX];
-        buf_init(&line, 0);
-        snprintf(warning, sizeof(warning), "%.*s", (int)strcspn(at, "\n"), at);
+        CSTR_COPY_UNTIL(warning, at, "\n");
         screen_text(&line, warning);
-        (void)cli_fail(CLI_OK, "%s", buf_cstr(&line));
+        cli_fail(CLI_OK, "%s", buf_cstr(&line));
         buf_fini(&line);
     }
 }
@@ -129,10 +129,9 @@ static void print_warnings(struct export_job *job)
  * goes to standard output. */
 static void print_outcome(const struct export_job *job, bool is_written)
 {
-    struct buf out;
+    struct buf out = {0};
     if (job->x->path == NULL)
         return;
-    buf_init(&out, 0);
     if (job->x->cli->is_json) {
         struct json j = json_line(&out);
         json_text(&j, "event", is_written ? "written" : "unchanged");
@@ -146,7 +145,7 @@ static void print_outcome(const struct export_job *job, bool is_written)
         buf_printf(&out, ": %zu instance%s of %zu service%s\n", job->run.n_instances, plural(job->run.n_instances),
                    job->n_services, plural(job->n_services));
     }
-    (void)screen_print(&out);
+    screen_print(&out);
     buf_fini(&out);
 }
 
@@ -164,9 +163,8 @@ static void print_too_few(const struct export *x, const struct export_minimum *m
         of = " of ";
         service = minimum->service;
     }
-    (void)cli_fail(CLI_TOO_FEW, "%s %s: %llu served instance%s%s%s, but --min-instances requires %llu", subject,
-                   outcome, (unsigned long long)n_served, plural(n_served), of, service,
-                   (unsigned long long)minimum->count);
+    cli_fail(CLI_TOO_FEW, "%s %s: %llu served instance%s%s%s, but --min-instances requires %llu", subject, outcome,
+             (unsigned long long)n_served, plural(n_served), of, service, (unsigned long long)minimum->count);
 }
 
 /* Returns true if the export meets --min-instances and, for a backup, is not empty. Otherwise prints why not. A
@@ -174,8 +172,8 @@ static void print_too_few(const struct export *x, const struct export_minimum *m
 static bool check_minimums(const struct export_job *job)
 {
     if (job->x->requires_instances && job->run.n_instances == 0) {
-        (void)cli_fail(CLI_TOO_FEW, "%s: no instances are registered",
-                       job->x->path != NULL ? "backup file left unchanged" : "no backup written");
+        cli_fail(CLI_TOO_FEW, "%s: no instances are registered",
+                 job->x->path != NULL ? "backup file left unchanged" : "no backup written");
         return false;
     }
     for (size_t i = 0; i < job->x->n_minimums; i++) {
@@ -243,8 +241,6 @@ static int commit(struct export_job *job, enum export_outcome *outcome, struct e
 int export_write(struct export *x, struct client *c, enum export_outcome *outcome, struct err *e)
 {
     struct export_job job = {.x = x};
-    buf_init(&job.text, 0);
-    buf_init(&job.warnings, 0);
     job.run = (struct format_run){.options = &x->options, .out = &job.text, .warnings = &job.warnings};
     int rc = output_begin(&job.output, x->path, e);
     job.output.is_secret = x->options.backup != NULL;
@@ -280,14 +276,14 @@ int export_command(const struct export *x, int *status)
             stop_signal = signo;
             child_signal(&c, signo);
         } else if (signo == 0) {
-            (void)cli_fail(CLI_REFUSED, "command %s timed out after %d s and was killed", x->command[0],
-                           COMMAND_MAX_MS / 1000);
+            cli_fail(CLI_REFUSED, "command %s timed out after %d s and was killed", x->command[0],
+                     COMMAND_MAX_MS / 1000);
             child_signal(&c, SIGKILL);
             deadline = UINT64_MAX;
         }
     }
     *status = c.status;
     if (c.status != 0 && stop_signal == 0)
-        (void)cli_fail(CLI_REFUSED, "command %s exited with status %d", x->command[0], c.status);
+        cli_fail(CLI_REFUSED, "command %s exited with status %d", x->command[0], c.status);
     return stop_signal;
 }

@@ -68,7 +68,7 @@ static int parse_info(struct export_watcher *watcher, const struct reply *r, cha
         return catalog_reply_error(r, e);
     if (r->type != REPLY_TEXT || !server_info_field(r->text, "revision", revision, REVISION_TEXT_MAX))
         return err_set(e, ERR_FORMAT, "invalid reply to INFO: missing revision; check that the server is rollcalld");
-    (void)update_counters(watcher, r->text);
+    update_counters(watcher, r->text);
     return 0;
 }
 
@@ -200,8 +200,7 @@ static int read_frames(struct export_watcher *watcher, uint64_t until_ms, bool *
 static int poll_info(struct export_watcher *watcher, struct err *e)
 {
     const struct client_options *options = &watcher->x->cli->client;
-    struct buf request;
-    buf_init(&request, 0);
+    struct buf request = {0};
     client_encode(&request, info_request, 2);
     int rc = client_send(&watcher->watch, &request, e);
     buf_fini(&request);
@@ -234,7 +233,7 @@ static int write_file(struct export_watcher *watcher, struct err *e)
         return err_set(e, rc, "%s", cause.text);
     if (rc != 0) {
         if (!watcher->has_write_failed)
-            (void)cli_fail(CLI_REFUSED, "%s; retrying", cause.text);
+            cli_fail(CLI_REFUSED, "%s; retrying", cause.text);
         watcher->has_write_failed = true;
         watcher->is_stale = true;
         watcher->written_ms += RETRY_INTERVALS * (uint64_t)watcher->x->interval_ms;
@@ -305,7 +304,7 @@ int export_follow(struct export *x)
         if (!watcher.has_started && (rc == ERR_BADARG || rc == ERR_NOAUTH))
             return cli_fail_err(&e);
         if (watcher.backoff.ms == 0 || strcmp(e.text, previous.text) != 0)
-            (void)cli_fail(CLI_UNREACHABLE, "%s; retrying and leaving %s unchanged", e.text, x->path);
+            cli_fail(CLI_UNREACHABLE, "%s; retrying and leaving %s unchanged", e.text, x->path);
         previous = e;
         (void)wait_for(&watcher, -1, clock_mono_ms() + backoff_next_ms(&watcher.backoff));
     }

@@ -67,18 +67,19 @@ static void haproxy_service(struct format_run *f, const struct catalog_service *
     uint16_t largest_backup = max_weight(s, lowest, true);
     buf_printf(f->out, "\nbackend %s%s\n", s->name, name_suffix(f));
     for (size_t i = 0; i < s->n; i++) {
-        const struct instance_spec *spec = s->instances[i].spec;
+        const struct catalog_instance *instance = &s->instances[i];
+        const struct instance_spec *spec = instance->spec;
         char endpoint[FORMAT_ENDPOINT_MAX];
         format_endpoint(spec, format_port(spec, f->options->port), endpoint);
         buf_printf(f->out, "    server %s", spec->id);
-        if (s->instances[i].ordinal > 0) /* Server names must be unique, and no ID has a dot. */
-            buf_printf(f->out, ".%u", s->instances[i].ordinal);
+        if (instance->ordinal > 0) /* Server names must be unique, and no ID has a dot. */
+            buf_printf(f->out, ".%u", instance->ordinal);
         buf_printf(f->out, " %s ", endpoint);
         if (spec->priority > lowest)
-            buf_printf(f->out, "weight %u check backup", haproxy_weight(s->instances[i].srv_weight, largest_backup));
+            buf_printf(f->out, "weight %u check backup", haproxy_weight(instance->srv_weight, largest_backup));
         else
-            buf_printf(f->out, "weight %u check", haproxy_weight(s->instances[i].srv_weight, largest_primary));
-        if (!catalog_is_in_service(&s->instances[i]))
+            buf_printf(f->out, "weight %u check", haproxy_weight(instance->srv_weight, largest_primary));
+        if (!catalog_is_in_service(instance))
             buf_puts(f->out, " disabled");
         buf_putc(f->out, '\n');
         f->n_instances++;
@@ -98,13 +99,14 @@ static void nginx_service(struct format_run *f, const struct catalog_service *s)
     uint16_t lowest = lowest_priority(s);
     buf_printf(f->out, "\nupstream %s%s {\n", s->name, name_suffix(f));
     for (size_t i = 0; i < s->n; i++) {
-        const struct instance_spec *spec = s->instances[i].spec;
+        const struct catalog_instance *instance = &s->instances[i];
+        const struct instance_spec *spec = instance->spec;
         char endpoint[FORMAT_ENDPOINT_MAX];
         format_endpoint(spec, format_port(spec, f->options->port), endpoint);
-        buf_printf(f->out, "    server %s weight=%u", endpoint, s->instances[i].srv_weight);
+        buf_printf(f->out, "    server %s weight=%u", endpoint, instance->srv_weight);
         if (spec->priority > lowest)
             buf_puts(f->out, " backup");
-        if (!catalog_is_in_service(&s->instances[i]))
+        if (!catalog_is_in_service(instance))
             buf_puts(f->out, " down");
         buf_puts(f->out, ";\n");
         f->n_instances++;

@@ -17,10 +17,9 @@ static void write_label(struct format_run *f, const char *name, const char *valu
  * can match ",v2,". */
 static void write_tags(struct format_run *f, const struct instance_spec *spec)
 {
-    struct buf tags;
+    struct buf tags = {0};
     if (spec->n_tags == 0)
         return;
-    buf_init(&tags, 0);
     buf_putc(&tags, ',');
     for (size_t i = 0; i < spec->n_tags; i++)
         buf_printf(&tags, "%s,", spec->more->tags[i]);

@@ -172,12 +172,13 @@ static void write_txt(struct format_run *f, const char *owner, const struct inst
     buf_printf(f->out, "%s\tIN\tTXT", owner);
     size_t start = f->out->len;
     for (size_t i = 0; i < spec->n_meta; i++) {
-        if (strlen(spec->more->meta[i].key) + 1 + strlen(spec->more->meta[i].value) > META_PAIR_MAX)
+        const struct meta *pair = &spec->more->meta[i];
+        if (strlen(pair->key) + 1 + strlen(pair->value) > META_PAIR_MAX)
             continue;
         buf_puts(f->out, "\t\"");
-        write_characters(f->out, spec->more->meta[i].key);
+        write_characters(f->out, pair->key);
         buf_putc(f->out, '=');
-        write_characters(f->out, spec->more->meta[i].value);
+        write_characters(f->out, pair->value);
         buf_putc(f->out, '"');
     }
     if (f->out->len == start) /* A TXT record needs at least one string. */

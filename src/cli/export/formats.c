@@ -1,10 +1,10 @@
 /* The table of export formats and their shared helpers. */
 #include <arpa/inet.h>
-#include <ctype.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/ascii.h"
 #include "base/text/utf8.h"
 #include "cli/export/format.h"
 
@@ -101,7 +101,7 @@ char *format_lower(const char *name, char out[FORMAT_TEXT_MAX])
 {
     size_t len = 0;
     for (; name[len] != '\0' && len + 1 < FORMAT_TEXT_MAX; len++)
-        out[len] = (char)tolower((unsigned char)name[len]);
+        out[len] = ascii_to_lower(name[len]);
     out[len] = '\0';
     return out;
 }

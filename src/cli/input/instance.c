@@ -198,7 +198,7 @@ static int search_alone(struct cli *cli, const char *operand, struct instance_op
         out->address = operand;
     status = search_unique(cli, &s, NULL, operand);
     if (status == CLI_OK && out->has_id)
-        (void)cli_fail(CLI_OK, "%s is the instance %s of %s", operand, out->id, out->service);
+        cli_fail(CLI_OK, "%s is the instance %s of %s", operand, out->id, out->service);
     return status;
 }
 
@@ -245,7 +245,7 @@ int instance_fail_missing(struct cli *cli, const struct instance_operand *instan
     if (instance->address != NULL)
         return cli_fail(CLI_REFUSED, "no instance matches %s; run `rollcall ls SERVICE` to list the instances",
                         instance->address);
-    (void)cli_usage(cli, "missing instance ID");
+    cli_usage(cli, "missing instance ID");
     buf_init(&everything.candidates, 0);
     if (service_is_registered(cli, instance->service) && search_service(cli, &everything, instance->service) == CLI_OK)
         print_candidates(&everything);

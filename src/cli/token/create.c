@@ -90,14 +90,13 @@ static void write_locked_out(const struct reply *state, struct buf *out)
 /* Names the clients that the first token locks out, if there are any, and asks whether to continue. */
 static int confirm_closing(const struct creation *c, const struct reply *state)
 {
-    struct buf text;
-    buf_init(&text, 0);
+    struct buf text = {0};
     write_locked_out(state, &text);
     int status = CLI_OK;
     xbuf_check(&text);
     if (text.len > 0) {
         fputs("The first token closes the server to all clients without one.\n", stderr);
-        (void)screen_print_to(stderr, &text);
+        screen_print_to(stderr, &text);
         status = token_confirm(c->args);
     }
     buf_fini(&text);
@@ -168,8 +167,7 @@ static int choose_client(struct creation *c)
 
 static int print_secret(const struct creation *c)
 {
-    struct buf out;
-    buf_init(&out, 0);
+    struct buf out = {0};
     if (c->cli->is_json) {
         struct json j = json_line(&out);
         json_text(&j, "name", c->args->name);

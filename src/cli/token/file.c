@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "model/access/access.h"
 
@@ -63,8 +64,7 @@ int secret_read(const char *path, char out[SECRET_LEN + 1])
     /* The server stores a fast hash, which protects only a secret that cannot be guessed. */
     if (strspn(text, "0123456789abcdef") != SECRET_LEN || strcmp(text + SECRET_LEN, "\n") != 0)
         return cli_fail(CLI_REFUSED, "token create: %s does not contain a generated token; name another file", path);
-    memcpy(out, text, SECRET_LEN);
-    out[SECRET_LEN] = '\0';
+    cstr_from_bytes(out, text, SECRET_LEN);
     return CLI_OK;
 }
 
@@ -128,8 +128,7 @@ int token_file_append(const struct cli *cli, const char *path, const char *name,
 {
     struct access_tokens *parsed = NULL;
     struct err e;
-    struct buf line;
-    buf_init(&line, 0);
+    struct buf line = {0};
     buf_printf(&line, "%s %s %s", name, secret, rights);
     const struct access_sources from = {.path = "new token", .text = xbuf_cstr(&line), .len = line.len};
     int status;

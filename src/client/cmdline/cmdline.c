@@ -5,10 +5,10 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/array.h"
 #include "base/duration.h"
+#include "base/text/ascii.h"
 #include "client/cmdline/screen.h"
 
 #define TIMEOUT_MAX_MS 3600000
@@ -65,8 +65,7 @@ static bool timeout_set(struct cli *cli, const char *value)
     uint64_t ms;
     int rc = duration_parse(value, &ms);
     if (rc != 0 || ms == 0 || ms > TIMEOUT_MAX_MS) {
-        (void)cli_fail(CLI_USAGE, "invalid --timeout \"%s\": expected a duration such as 500ms or 5s, at most 1h",
-                       value);
+        cli_fail(CLI_USAGE, "invalid --timeout \"%s\": expected a duration such as 500ms or 5s, at most 1h", value);
         return false;
     }
     cli->client.timeout_ms = (uint32_t)ms;
@@ -125,7 +124,7 @@ const struct arg_row *cli_next_option(struct cli *cli, struct args *a)
     struct err e;
     bool is_complete = !a->failed && cli->command != NULL;
     if (is_complete && client_settings_load(&cli->settings, &cli->client, &e) != 0) {
-        (void)cli_fail(CLI_USAGE, "%s", e.text);
+        cli_fail(CLI_USAGE, "%s", e.text);
         a->failed = true;
     }
     return NULL;
@@ -161,7 +160,7 @@ static const char *operand_description(const char *usage, int index)
                     {"FILE", "file name"},       {"passing|", "health status"}};
     const char *word = required_word(usage, index);
     for (size_t i = 0; i < ARRAY_LEN(operands); i++)
-        if (strncmp(word, operands[i].prefix, strlen(operands[i].prefix)) == 0)
+        if (ascii_has_prefix(word, operands[i].prefix))
             return operands[i].description;
     return "argument";
 }

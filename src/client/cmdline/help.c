@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
 #include "client/cmdline/cmdline.h"
 
 static void print_option(const struct arg_row *row)
@@ -20,7 +21,7 @@ static void print_option(const struct arg_row *row)
 /* Returns true if `name` is one of the space-separated words of `list`, which may be NULL. */
 static bool is_listed(const char *list, const char *name)
 {
-    while (list != NULL && *list != '\0') {
+    while (!cstr_is_empty(list)) {
         size_t len = strcspn(list, " ");
         if (len == strlen(name) && strncmp(list, name, len) == 0)
             return true;

@@ -9,6 +9,7 @@
 
 #include "base/array.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "base/text/utf8.h"
 #include "base/xalloc.h"
 #include "model/spec/address.h"
@@ -25,9 +26,9 @@ bool screen_has_color(void)
 {
     const char *no_color = getenv("NO_COLOR");
     const char *term = getenv("TERM");
-    if (no_color != NULL && no_color[0] != '\0')
+    if (!cstr_is_empty(no_color))
         return false;
-    if (term != NULL && strcmp(term, "dumb") == 0)
+    if (cstr_equal(term, "dumb"))
         return false;
     return isatty(STDOUT_FILENO) == 1;
 }
@@ -75,7 +76,7 @@ void screen_endpoint(struct buf *out, const char *address, int64_t port)
     char host[HOST_NAME_LEN_MAX + 1];
     for (;;) {
         size_t len = strcspn(address, ",");
-        snprintf(host, sizeof(host), "%.*s", (int)len, address);
+        CSTR_COPY_N(host, address, len);
         if (strchr(host, ':') != NULL) {
             buf_putc(out, '[');
             screen_text(out, host);

@@ -1,9 +1,9 @@
 #include "client/cmdline/synonyms.h"
 
-#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/cstr.h"
 #include "base/text/nearest.h"
 
 /* A meaning is suggested only if the command has that option. */
@@ -51,7 +51,7 @@ const char *suggest_option(const char *word, const struct arg_row *options)
 {
     char name[NEAREST_WORD_MAX + 1];
     struct nearest near;
-    snprintf(name, sizeof(name), "%.*s", (int)strcspn(word, "="), word);
+    CSTR_COPY_UNTIL(name, word, "=");
     nearest_init(&near, name);
     const char *option = search_options(options, name, &near);
     if (option == NULL)

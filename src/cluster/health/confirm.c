@@ -19,9 +19,10 @@
 #include "base/fair.h"
 #include "base/hash.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
+#include "cluster/membership/messages.h"
 #include "control/core/core.h"
 #include "model/registry/registry.h"
-#include "cluster/membership/messages.h"
 
 #define RUNNING_MAX     512  /* Concurrent confirmations of one owner. */
 #define PEER_PROBES_MAX 1024 /* Concurrent probes on behalf of other nodes. */
@@ -95,7 +96,7 @@ static uint64_t fingerprint(const struct instance *i, const struct check_spec *s
     const char *const parts[] = {i->service->folded, i->spec->id, spec_address(i->spec, address), spec->text};
     uint64_t hash = (uint64_t)i->spec->port << 16 | index;
     for (size_t k = 0; k < ARRAY_LEN(parts); k++)
-        hash = hash_bytes(parts[k], strlen(parts[k]), hash);
+        hash = hash_text(parts[k], hash);
     return hash;
 }
 
@@ -161,7 +162,7 @@ static void queue_confirmation(struct confirmer *c, struct instance *i, const st
                                uint64_t check_fingerprint, bool is_early)
 {
     const struct probe_result *failure = &ev->u.probe.result;
-    const char *detail = failure->detail != NULL ? failure->detail : "";
+    const char *detail = cstr_or_empty(failure->detail);
     size_t summary_size = strlen(failure->summary) + 1;
     struct confirmation *x = calloc(1, sizeof(*x) + summary_size + strlen(detail) + 1);
     if (x == NULL)
@@ -197,7 +198,7 @@ static bool is_deciding(const struct confirmer *c, const struct instance *i, uin
                         const struct check_result *result)
 {
     struct check_state next = i->checks->states[check];
-    (void)check_step(&next, &i->checks->specs[check], result, c->deps.time->now_ms);
+    check_step(&next, &i->checks->specs[check], result, c->deps.time->now_ms);
     return next.status == CHECK_CRITICAL;
 }
 
@@ -231,7 +232,7 @@ static bool claim_confirmation(struct confirmer *c, const char *token, const str
     }
     size_t bucket = 0;
     if (token != NULL)
-        bucket = hash_bytes(token, strlen(token), c->ctx->options.seed) % REPEAT_BUCKETS;
+        bucket = hash_text(token, c->ctx->options.seed) % REPEAT_BUCKETS;
     c->n_repeats[bucket]++;
     return c->n_repeats[bucket] <= REPEATS_MAX;
 }

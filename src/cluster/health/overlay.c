@@ -172,7 +172,7 @@ static const struct report *find_report(const struct overlay *o, const struct in
     char path[RECORD_PATH_MAX];
     if (o->reports.len == 0)
         return NULL;
-    (void)record_path(i->service->name, i->spec->id, path);
+    record_path(i->service->name, i->spec->id, path);
     const struct report *r = find_by_path(o, path);
     if (r == NULL || has_expired(o, r) || cluster_revision_is_newer(i->revision, r->revision))
         return NULL;
@@ -199,7 +199,7 @@ static void record_report(struct overlay *o, const struct proxy_request *q, bool
     r->finding = (struct finding){.status = q->status, .kind = q->failure, .is_fast = q->is_fast != 0};
     r->received_ms = o->ctx->now_ms;
     r->is_from_snapshot = is_from_snapshot;
-    (void)context_schedule_in(o->ctx, SCAN_MS);
+    context_schedule_in(o->ctx, SCAN_MS);
 }
 
 void overlay_receive(struct overlay *o, const struct proxy_request *q)
@@ -490,5 +490,5 @@ void overlay_begin(struct overlay *o)
         scan_step(o);
     }
     if (o->is_scanning)
-        (void)context_schedule_in(o->ctx, 1);
+        context_schedule_in(o->ctx, 1);
 }

@@ -20,8 +20,6 @@
 #include "cluster/io/private.h"
 #include "platform/config/digest.h"
 #include "platform/etcd/io/open.h"
-#include "platform/net/sockets.h"
-#include "control/notify/io/module.h"
 #include "nameserver/publish/publish.h"
 #include "model/registry/cluster/host.h"
 #include "control/store/options.h"

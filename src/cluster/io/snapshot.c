@@ -26,9 +26,9 @@ void node_snapshot_init(struct local_node *n)
     struct local_snapshot *s = &n->snapshot;
     const struct config_etcd *c = n->config;
     s->is_enabled = c->snapshot_max_age_ms != 0;
-    s->file.source = hash_bytes(c->prefix, strlen(c->prefix), 0);
+    s->file.source = hash_text(c->prefix, 0);
     for (size_t i = 0; i < c->n_endpoints; i++)
-        s->file.source += hash_bytes(c->endpoints[i], strlen(c->endpoints[i]), 0);
+        s->file.source += hash_text(c->endpoints[i], 0);
     snprintf(s->path, sizeof(s->path), "%s/snapshot-%s-%016" PRIx64 ".db", n->server_config->server.state_dir, n->name,
              s->file.source);
     s->file.path = s->path;
@@ -158,7 +158,7 @@ static bool collect_instance(struct local_snapshot *s, const struct instance *i)
     buf_append(&s->rows, &row, sizeof(row));
     if (s->rows.failed)
         return false;
-    (void)spec_ref(i->spec);
+    spec_ref(i->spec);
     return true;
 }
 

@@ -121,7 +121,7 @@ static void ping_if_due(struct membership *m, struct node *n)
         return;
     beat->is_pending = true;
     beat->sent_ms = m->ctx->now_ms;
-    (void)context_schedule_in(m->ctx, INTERVAL_MS);
+    context_schedule_in(m->ctx, INTERVAL_MS);
     node_ping(n, on_reply, n);
 }
 

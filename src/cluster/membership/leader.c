@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "base/text/cstr.h"
 #include "model/spec/spec.h"
 
 const struct node *leader_node(const struct membership *m)
@@ -36,8 +37,7 @@ static bool parse_name(const struct etcd_kv *kv, char name[NODE_NAME_MAX + 1])
         return false;
     if (kv->lease == 0)
         return false; /* The key would never expire. */
-    memcpy(name, kv->value, kv->value_len);
-    name[kv->value_len] = '\0';
+    cstr_from_bytes(name, kv->value, kv->value_len);
     return node_name_is_valid(name);
 }
 

@@ -43,7 +43,7 @@ void node_set_host(struct node *n, const char *address)
 {
     char host[IP_ADDRESS_TEXT_MAX];
     struct host_port parts;
-    (void)host_port_split(address, NULL, &parts);
+    host_port_split(address, NULL, &parts);
     snprintf(host, sizeof(host), "%.*s", (int)sizeof(host) - 1, parts.host);
     if (strcmp(host, n->owner.host) == 0)
         return;

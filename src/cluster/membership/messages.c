@@ -87,7 +87,7 @@ static void seek_contact(struct membership *m)
     if (contact->reached_ms < contact->pinged_ms)
         contact->settled_ms = now_ms + SETTLE_SESSIONS * (uint64_t)m->ctx->options.session_ms;
     contact->pinged_ms = now_ms;
-    (void)message_send_to_witnesses(m, (struct proxy_request){.kind = PEER_PING, .service = "", .id = ""});
+    message_send_to_witnesses(m, (struct proxy_request){.kind = PEER_PING, .service = "", .id = ""});
 }
 
 bool membership_confirm_contact(struct membership *m)

@@ -8,6 +8,7 @@
 
 #include "base/array.h"
 #include "base/hash.h"
+#include "base/text/cstr.h"
 #include "cluster/fields.h"
 
 #define DEAD_LISTED_MS 3600000 /* How long a dead node without instances stays in the node list, for operators. */
@@ -175,7 +176,7 @@ int node_set_digest(struct node *n, const char *value, size_t len)
 
 void node_set_forget_mark(struct node *n, const char *value, size_t len)
 {
-    snprintf(n->forget_mark, sizeof(n->forget_mark), "%.*s", (int)len, value);
+    CSTR_COPY_N(n->forget_mark, value, len);
     n->is_forgotten = mark_applies(n);
 }
 

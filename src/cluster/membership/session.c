@@ -251,7 +251,7 @@ static void on_key_differs(struct membership *m, const struct etcd_txn_result *r
         return;
     char scratch[FIELDS_SHORT_MAX];
     struct node_value value;
-    (void)node_parse_key(kv, scratch, &value); /* An invalid key has no holder. */
+    node_parse_key(kv, scratch, &value); /* An invalid key has no holder. */
     note_holder(m, &value);
     timing_inherit(m, &value);
     handle_name_conflict(m, value.incarnation);
@@ -290,8 +290,7 @@ static void write_node_key(struct membership *m)
     struct etcd_session *s = &m->session;
     struct etcd *etcd = m->ctx->deps.etcd;
     char key[KEY_MAX], copy[KEY_MAX];
-    struct buf value;
-    buf_init(&value, 0);
+    struct buf value = {0};
     m->timing.announced_ms = timing_announcement(m);
     node_format_own_key(m, &value);
     size_t copy_len = context_key(m->ctx, KEY_HOLDERS, m->self->name, copy);

@@ -14,8 +14,6 @@
  * from one that has many more, at a limited rate, until the counts are roughly equal. */
 #include "cluster/store/private.h"
 
-#include <string.h>
-
 #include "base/hash.h"
 #include "base/minmax.h"
 
@@ -31,7 +29,7 @@
 /* For each instance, the node with the highest weight ranks first. All nodes compute the same weights. */
 static uint64_t weight(const struct node *n, const char *path)
 {
-    return hash_bytes(path, strlen(path), n->name_hash);
+    return hash_text(path, n->name_hash);
 }
 
 /* Returns true if this node is the first in line to adopt the instance at `path`: no working peer other than `owner`
@@ -93,7 +91,7 @@ void cluster_store_suspend_rebalancing(struct cluster_store *s, bool is_suspende
 int cluster_store_take_over(struct cluster_store *s, const char *service, const char *id)
 {
     char path[RECORD_PATH_MAX];
-    (void)record_path(service, id, path);
+    record_path(service, id, path);
     return updates_request_rewrite(s, path);
 }
 

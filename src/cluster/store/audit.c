@@ -9,6 +9,8 @@
 
 #include <string.h>
 
+#include "base/text/cstr.h"
+
 #define AUDIT_MS  60000
 #define AUDIT_MAX 10000 /* Maximum modified keys verified per audit; the rest are skipped. */
 #define AUDITORS  10    /* Above this many nodes, the interval grows with their number. */
@@ -21,8 +23,7 @@ static bool copy_name(const struct cluster_store *s, const struct etcd_kv *kv, c
     if (kv->key_len <= skipped || kv->key_len - s->ctx->prefix_len >= KEY_MAX)
         return false;
     size_t len = kv->key_len - skipped;
-    memcpy(out, kv->key + skipped, len);
-    out[len] = '\0';
+    cstr_from_bytes(out, kv->key + skipped, len);
     return strlen(out) == len;
 }
 

@@ -9,7 +9,7 @@
 
 uint16_t barrier_of(const char *path)
 {
-    return (uint16_t)(hash_bytes(path, strlen(path), 0) % BARRIERS);
+    return (uint16_t)(hash_text(path, 0) % BARRIERS);
 }
 
 size_t barrier_key(const struct cluster_context *ctx, uint16_t barrier, char out[BARRIER_KEY_SIZE])

@@ -78,8 +78,7 @@ int cleanup_delete_key(struct cluster_store *s, const struct key *k)
 {
     char service[RECORD_PATH_MAX];
     size_t len = strcspn(k->path, "/");
-    memcpy(service, k->path, len);
-    service[len] = '\0';
+    cstr_from_bytes(service, k->path, len);
     const struct store_op op = {.kind = STORE_DELETE,
                                 .service = service,
                                 .id = k->path + len + 1,

@@ -16,6 +16,7 @@
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "model/registry/setting/value.h"
 
 /* State shared by the events of one etcd revision. A resync knows only the revision and the position. */
@@ -164,7 +165,7 @@ static int apply_setting(struct cluster_store *s, const char *path, const struct
         return ERR_NOMEM;
     track_key(s, k, NULL, 0, txn);
     struct registry_setting setting;
-    (void)setting_path_parse(path, &setting); /* The caller has validated the path. */
+    setting_path_parse(path, &setting); /* The caller has validated the path. */
     setting.value = kv->value_len > 0 ? kv->value : "";
     setting.len = kv->value_len;
     union setting_value value;
@@ -335,8 +336,7 @@ static void name_of(const struct cluster_store *s, const struct etcd_kv *kv, cha
     const char *name = kv->key + s->ctx->prefix_len;
     size_t len = kv->key_len - s->ctx->prefix_len;
     if (len < KEY_MAX && memchr(name, '\0', len) == NULL) {
-        memcpy(out, name, len);
-        out[len] = '\0';
+        cstr_from_bytes(out, name, len);
         if (!ascii_has_prefix(out, KEY_INSTANCES "/"))
             return;
     }

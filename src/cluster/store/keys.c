@@ -202,6 +202,6 @@ bool key_is_bound(const struct cluster_store *s, const char *path)
 bool cluster_store_is_bound(const struct cluster_store *s, const char *service, const char *id)
 {
     char path[RECORD_PATH_MAX];
-    (void)record_path(service, id, path);
+    record_path(service, id, path);
     return key_is_bound(s, path);
 }

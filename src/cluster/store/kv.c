@@ -197,9 +197,9 @@ void cluster_kv_begin(struct cluster_store *s)
 /* Returns NAME if the key is `directory` followed by a node's NAME, and otherwise NULL. */
 static const char *node_name_in(const char *directory, const char *key)
 {
-    if (!ascii_has_prefix(key, directory))
+    const char *name = ascii_after_prefix(key, directory);
+    if (name == NULL)
         return NULL;
-    const char *name = key + strlen(directory);
     return node_name_is_valid(name) ? name : NULL;
 }
 

@@ -108,11 +108,6 @@ struct cluster_kv {
 };
 
 /* Counters since startup; see struct cluster_status. */
-struct store_counters {
-    uint64_t writes, transactions, conflicts, unknown_outcomes, refused, proxied, taken_over, adopted, resyncs,
-        repaired;
-};
-
 struct cluster_store {
     struct store interface;
     struct cluster_context *ctx;
@@ -137,7 +132,7 @@ struct cluster_store {
     uint64_t purge_ms;                   /* Earliest time at which the leader deletes the keys of a forgotten node. */
     struct audit audit;
     struct cluster_kv kv;
-    struct store_counters counts;
+    struct cluster_counters counts;
 
     uint64_t snapshot_revision; /* See cluster_preload. */
     struct record_reader reader;

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/text/cstr.h"
 #include "cluster/fields.h"
 #include "model/registry/cluster/host.h"
 #include "model/registry/registry.h"
@@ -53,10 +54,10 @@ bool record_path_is_valid(const char *path)
     const char *slash = strchr(path, '/');
     if (slash == NULL || strlen(path) >= RECORD_PATH_MAX)
         return false;
-    snprintf(service, sizeof(service), "%.*s", (int)(slash - path), path);
+    CSTR_COPY_N(service, path, slash - path);
     if (service_name_check(service, NULL) != 0 || instance_id_check(slash + 1, NULL) != 0)
         return false;
-    (void)record_path(service, slash + 1, expected);
+    record_path(service, slash + 1, expected);
     return strcmp(expected, path) == 0;
 }
 
@@ -151,7 +152,7 @@ static int check_names(const struct record_header *h, const char *path, struct e
     rc = instance_id_check(h->in.id, e);
     if (rc != 0)
         return rc;
-    (void)record_path(h->service, h->in.id, expected);
+    record_path(h->service, h->in.id, expected);
     if (strcmp(expected, path) != 0)
         return err_set(e, ERR_FORMAT, "the record does not match its etcd key; expected the key %s", expected);
     return 0;

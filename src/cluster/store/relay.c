@@ -84,7 +84,7 @@ void relay_begin(struct cluster_store *s)
         return;
     stop(s, "it has stopped responding, or cannot use etcd either");
     relay->due_ms = context_schedule_in(s->ctx, SEARCH_MS);
-    (void)message_send_to_witnesses(s->membership, new_request(relay, PEER_FIND_RELAY));
+    message_send_to_witnesses(s->membership, new_request(relay, PEER_FIND_RELAY));
 }
 
 /* ── responses ── */

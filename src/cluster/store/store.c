@@ -114,7 +114,7 @@ int cluster_store_preload(struct cluster_store *s, const struct store_record *sa
         return settings_preload(s, saved);
     if (saved->spec == NULL || service_name_check(saved->service, NULL) != 0 || instance_id_check(saved->id, NULL) != 0)
         return ERR_FORMAT;
-    (void)record_path(saved->service, saved->id, path);
+    record_path(saved->service, saved->id, path);
     struct key *k = key_find_or_add(s, path);
     if (k == NULL)
         return ERR_NOMEM;
@@ -259,16 +259,7 @@ void cluster_store_status(const struct cluster_store *s, struct cluster_status *
     out->lag = MAX(s->freshness.last_write - s->replica.received, 0);
     if (s->relay.peer != NULL)
         out->relay = s->relay.peer->name;
-    out->writes = s->counts.writes;
-    out->transactions = s->counts.transactions;
-    out->conflicts = s->counts.conflicts;
-    out->unknown_outcomes = s->counts.unknown_outcomes;
-    out->refused = s->counts.refused;
-    out->proxied = s->counts.proxied;
-    out->taken_over = s->counts.taken_over;
-    out->adopted = s->counts.adopted;
-    out->resyncs = s->counts.resyncs;
-    out->repaired = s->counts.repaired;
+    out->counts = s->counts;
     if (leader_node(s->membership) == membership_self(s->membership))
         strcpy(out->compaction_error, s->compaction_error);
 }

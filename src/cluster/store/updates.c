@@ -178,7 +178,7 @@ static void recheck_conflict(struct cluster_store *s, const struct item *i)
         cancel_conflicting_write(s, i->text, i);
         return;
     }
-    (void)record_path(i->record.service, i->record.id, path);
+    record_path(i->record.service, i->record.id, path);
     cancel_conflicting_write(s, path, i);
 }
 

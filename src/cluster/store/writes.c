@@ -225,7 +225,7 @@ static struct write *write_new(struct cluster_store *s, const struct store_op *o
 static struct write *encode_write(struct cluster_store *s, const struct store_op *op, const char *owner)
 {
     char path[RECORD_PATH_MAX];
-    (void)record_path(op->service, op->id, path);
+    record_path(op->service, op->id, path);
     if (op->kind == STORE_DELETE && op->hold_ms == 0)
         return write_new(s, op, KEY_INSTANCES, path, NULL, 0);
     buf_reset(&s->value);
@@ -289,7 +289,7 @@ int writes_submit(struct cluster_store *s, const struct store_op *op)
 int writes_submit_barrier(struct cluster_store *s, const struct store_op *op)
 {
     char path[RECORD_PATH_MAX];
-    (void)record_path(op->service, op->id, path);
+    record_path(op->service, op->id, path);
     struct write *w = write_new(s, op, KEY_INSTANCES, path, NULL, 0);
     if (w == NULL)
         return ERR_NOMEM;
@@ -531,7 +531,7 @@ static void expire_lane(struct cluster_store *s, struct lane *lane)
 static void expire_list(struct cluster_store *s, struct list *writes)
 {
     LIST_FOR_EACH_SAFE (struct write, w, writes, item.link)
-        (void)expire_write(s, w);
+        expire_write(s, w);
 }
 
 void writes_expire(struct cluster_store *s)

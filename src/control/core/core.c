@@ -317,7 +317,7 @@ static bool deliver_replies(struct core *c, const struct loop_time *t)
 {
     size_t from = c->queue.n;
     int rc = overrides_apply(c->deps.registry, NULL, t->now_ms, &c->queue);
-    (void)execute_effects(c, &c->queue, from, t);
+    execute_effects(c, &c->queue, from, t);
     if (rc == 0)
         rc = publish_changes(c, t);
     if (rc != 0) {
@@ -432,7 +432,7 @@ int core_restore(struct core *c, const struct store_record *rec, const struct lo
 void core_effects(struct core *c, struct effects *x, const struct loop_time *t)
 {
     c->has_work = true;
-    (void)execute_effects(c, x, 0, t);
+    execute_effects(c, x, 0, t);
     for (size_t i = 0; i < x->n; i++) {
         must(x->items[i].type == EFFECT_PERSIST); /* Without a client request, there are no replies. */
         if (reserve_slot(c, t)) {

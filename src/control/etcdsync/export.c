@@ -18,7 +18,7 @@
 
 /* ── keys ── */
 
-void export_key_queue(struct export *x, struct export_key *k)
+void export_key_queue(struct export_key *k)
 {
     k->is_written = false;
     fair_remove(k->share, &k->link);
@@ -96,7 +96,7 @@ static void set_value(struct export *x, struct export_key *k, const struct servi
     k->weight = weight;
     k->priority = priority;
     if (!has_same_spec || !has_same_numbers)
-        export_key_queue(x, k);
+        export_key_queue(k);
 }
 
 /* Queues the deletion of a key, unless that was already requested. A key that was never sent to etcd (its lease is 0)
@@ -108,7 +108,7 @@ static void clear_value(struct export *x, struct export_key *k)
     } else if (k->spec != NULL) {
         spec_unref(k->spec);
         k->spec = NULL;
-        export_key_queue(x, k);
+        export_key_queue(k);
     }
 }
 
@@ -233,7 +233,6 @@ int export_new(const struct export_options *o, const struct export_sink *sink, s
     x->etcd = etcd;
     x->next_walk_ms = UINT64_MAX;
     list_init(&x->synced);
-    buf_init(&x->values, 0);
     if (map_init(&x->keys) != 0 || fair_init(&x->pending, 0, o->seed) != 0) {
         map_fini(&x->keys);
         free(x);

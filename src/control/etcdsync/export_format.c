@@ -6,7 +6,6 @@
  *     plain      /svc/web/rollcall-a                    10.0.0.5:8080
  *
  * Each instance has one key with one address, preferably IPv4. Two keys would double its share of the traffic. */
-#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -14,6 +13,8 @@
 #include "base/hash.h"
 #include "base/json.h"
 #include "base/minmax.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "control/etcdsync/export.h"
 
 #define LABEL_MAX  63 /* DNS label limit (RFC 1035 section 2.3.4), since CoreDNS derives a name from the key. */
@@ -48,8 +49,7 @@ static bool covers_service(const struct import_source *s, const struct service *
     char name[IMPORT_KEY_MAX], folded[IMPORT_KEY_MAX];
     if (!s->prefix_is_service)
         return true;
-    memcpy(name, s->prefix, s->prefix_len);
-    name[s->prefix_len] = '\0';
+    cstr_from_bytes(name, s->prefix, s->prefix_len);
     return strcmp(label_fold(name, folded), service->folded) == 0;
 }
 
@@ -64,7 +64,7 @@ size_t export_key(const struct import_source *s, const struct service *service, 
         for (const char *at = service->name; *at != '\0'; at++) {
             char c = *at;
             if (s->form == IMPORT_SKYDNS) /* CoreDNS needs lower case. */
-                c = (char)tolower((unsigned char)c);
+                c = ascii_to_lower(c);
             out[len++] = c;
         }
     }

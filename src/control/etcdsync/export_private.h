@@ -57,7 +57,7 @@ struct export
 };
 
 /* Marks the key as not written, and moves it to the end of its service's keys to write or delete. */
-void export_key_queue(struct export *x, struct export_key *k);
+void export_key_queue(struct export_key *k);
 /* Records that etcd has the desired state of the key now, and moves it to the end of the keys that await their periodic
  * verification. */
 void export_key_mark_synced(struct export *x, struct export_key *k);

@@ -68,7 +68,7 @@ static void on_granted(void *arg, int code, const char *reason, int64_t lease, i
     } else if (x->is_writer) { /* Otherwise the unused lease expires by itself. */
         x->lease = lease;
         LIST_WHILE_FIRST (struct export_key, first, &x->synced, link)
-            export_key_queue(x, first);
+            export_key_queue(first);
     }
     x->sink.wake(x->sink.arg);
 }
@@ -78,7 +78,6 @@ static void on_granted(void *arg, int code, const char *reason, int64_t lease, i
 static void on_renewed(void *arg, int code, const char *reason, int64_t lease, int64_t ttl_s)
 {
     struct export *x = arg;
-    (void)lease;
     bool has_expired = code == 0 && ttl_s == 0;
     if (has_expired)
         x->lease = 0;
@@ -141,7 +140,7 @@ static void handle_read(struct export *x, struct export_key *k, const struct etc
     if (kv == NULL) {
         if (should_exist) {
             k->mod_revision = 0;
-            export_key_queue(x, k);
+            export_key_queue(k);
         } else {
             finish_delete(x, k);
         }
@@ -159,7 +158,7 @@ static void handle_read(struct export *x, struct export_key *k, const struct etc
         finish_delete(x, k);
     } else {
         k->mod_revision = kv->mod_revision;
-        export_key_queue(x, k);
+        export_key_queue(k);
     }
 }
 
@@ -210,7 +209,7 @@ static void on_written(void *arg, int code, const char *reason, const struct etc
         if (code == 0)
             handle_result(x, k, &result->ops[i], result->header.revision);
         else
-            export_key_queue(x, k);
+            export_key_queue(k);
     }
     x->sink.wake(x->sink.arg);
 }

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/text/ascii.h"
 
 #define RETRY_MS 1000
 
@@ -20,10 +21,10 @@ static uint64_t hash_reason(const char *reason)
 {
     const char *first_quote = strchr(reason, '"');
     if (first_quote == NULL)
-        return hash_bytes(reason, strlen(reason), 1) | 1;
+        return hash_text(reason, 1) | 1;
     const char *last_quote = strrchr(reason, '"');
     uint64_t hash = hash_bytes(reason, (size_t)(first_quote - reason), 1);
-    return hash_bytes(last_quote, strlen(last_quote), hash) | 1;
+    return hash_text(last_quote, hash) | 1;
 }
 
 /* Counts a key that is skipped or only partly served, and reports it to the sink. */
@@ -167,7 +168,7 @@ static int add_instance(struct import_key *k)
 bool import_owns(const struct registry *r, const struct instance *i)
 {
     const char *origin = registry_file(r, i);
-    bool is_static_import = origin != NULL && strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0;
+    bool is_static_import = origin != NULL && ascii_has_prefix(origin, IMPORT_ORIGIN);
     return is_static_import || spec_is_imported(i->spec); /* The latter applies in a cluster. */
 }
 

@@ -9,6 +9,7 @@
 
 #include "base/minmax.h"
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/text/host_port.h"
 #include "control/etcdsync/import.h"
 
@@ -39,8 +40,7 @@ static int parse_service(const char *name, size_t len, struct import_instance *o
     if (len > SERVICE_NAME_MAX || memchr(name, '\0', len) != NULL)
         return err_set(e, ERR_BADARG, "invalid service name (limited to %d bytes, without NUL): \"%.*s\"",
                        SERVICE_NAME_MAX, (int)MIN(len, SERVICE_NAME_MAX), name);
-    memcpy(out->service, name, len);
-    out->service[len] = '\0';
+    cstr_from_bytes(out->service, name, len);
     return service_name_check(out->service, e);
 }
 
@@ -126,8 +126,7 @@ static int parse_host_port(const char *text, size_t len, struct import_fields *p
         len--;
     if (len == 0 || len > CONFIG_HOST_MAX || memchr(text, '\0', len) != NULL)
         return err_set(e, ERR_BADARG, "invalid value: expected host:port, such as 10.0.0.5:8080");
-    memcpy(p->address, text, len);
-    p->address[len] = '\0';
+    cstr_from_bytes(p->address, text, len);
     if (!host_port_split(p->address, "0", &p->endpoint))
         return err_set(e, ERR_BADARG, "invalid value: expected host:port, such as 10.0.0.5:8080");
     p->in.address = p->endpoint.host;
@@ -137,7 +136,6 @@ static int parse_host_port(const char *text, size_t len, struct import_fields *p
 
 static int read_plain(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e)
 {
-    (void)value;
     return parse_host_port(kv->value, kv->value_len, p, e);
 }
 
@@ -160,7 +158,7 @@ static const char *member_text(const json_t *object, const char *key, char buffe
  * is no room. */
 static void add_meta(struct import_fields *p, const char *key, const char *text)
 {
-    if (text != NULL && text[0] != '\0' && p->in.n_meta < META_MAX)
+    if (!cstr_is_empty(text) && p->in.n_meta < META_MAX)
         p->meta[p->in.n_meta++] = (struct meta){.key = key, .value = text};
 }
 
@@ -169,10 +167,9 @@ static void add_meta(struct import_fields *p, const char *key, const char *text)
  * "ttl" is ignored, because the service defines the TTL. */
 static int read_skydns(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e)
 {
-    (void)kv;
     const char *host = member_text(value, "host", p->host_text);
     const char *port = member_text(value, "port", p->port_text);
-    if (host == NULL || host[0] == '\0')
+    if (cstr_is_empty(host))
         return err_set(e, ERR_BADARG, "the SkyDNS record has no \"host\"; use a zone file for text-only records");
     if (json_is_true(json_object_get(value, "mail")))
         p->warning = "the MX record of the key is not served; use a zone file";
@@ -204,7 +201,6 @@ static void add_json_meta(struct import_fields *p, const char *key, const json_t
 /* Parses {"Op": 0, "Addr": "10.0.0.5:8080", "Metadata": {"zone": "eu"}}. */
 static int read_endpoint(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e)
 {
-    (void)kv;
     const char *addr = json_string_value(json_object_get(value, "Addr"));
     if (addr == NULL)
         return err_set(e, ERR_BADARG, "missing \"Addr\": expected a value such as {\"Addr\": \"10.0.0.5:8080\"}");

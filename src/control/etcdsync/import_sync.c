@@ -9,6 +9,8 @@
 
 #include <string.h>
 
+#include "base/text/cstr.h"
+
 #define PAGE     5000
 #define PAGE_MIN 20 /* This many of etcd's largest values (1.5 MiB) fit in the etcd client's buffer. */
 #define CALL_MS  5000
@@ -67,8 +69,7 @@ static void request_resync(struct import_range *r)
 static void next_after(struct import_range *r, const struct etcd_kv *last)
 {
     if (last->key_len < sizeof(r->next)) {
-        memcpy(r->next, last->key, last->key_len);
-        r->next[last->key_len] = '\0';
+        cstr_from_bytes(r->next, last->key, last->key_len);
         r->next_len = (uint16_t)(last->key_len + 1);
     } else { /* Skip the keys that start in the same way, which are also too long to be imported. */
         memcpy(r->next, last->key, sizeof(r->next) - 1);
@@ -152,7 +153,6 @@ static void read_page(struct import_range *r)
 static void on_events(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n)
 {
     struct import_range *r = arg;
-    (void)header;
     for (size_t i = 0; i < n; i++) {
         const struct etcd_kv *kv = &events[i].kv;
         if (kv->mod_revision <= r->received) /* Skip repeated events. */

@@ -5,12 +5,14 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
+
 #define NO_NAME "-"
 
 void alert_line_write(const struct alert_event *event, struct buf *out)
 {
     const char *service = event->service != NULL ? event->service : NO_NAME;
-    const char *subject = event->subject != NULL ? event->subject : "";
+    const char *subject = cstr_or_empty(event->subject);
     buf_printf(out, "%d %d %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu32 " %" PRIu32 " %s %s\t%s\n", (int)event->kind,
                (int)event->severity, event->number, event->wall_us, event->since_us, event->n_served,
                event->n_registered, service, subject, event->reason);
@@ -26,8 +28,7 @@ bool alert_line_next(const char **at, const char *end, char out[ALERT_LINE_MAX])
     size_t len = (size_t)(newline - *at);
     if (len >= ALERT_LINE_MAX)
         len = 0;
-    memcpy(out, *at, len);
-    out[len] = '\0';
+    cstr_from_bytes(out, *at, len);
     *at = newline + 1;
     return true;
 }

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/text/cstr.h"
 
 #define KEY_MAX (SERVICE_NAME_MAX + 1 + 255 + 1)
 /* Names of shares. No token or service has a space in its name. */
@@ -58,7 +59,7 @@ static size_t spec_text_size(const struct instance_spec *spec)
 
 int alert_record_new(const struct alert_event *event, struct instance_spec *spec, struct alert_record **out)
 {
-    const char *reason = event->reason != NULL ? event->reason : "";
+    const char *reason = cstr_or_empty(event->reason);
     struct alert_record *r =
         malloc(sizeof(*r) + text_size(event->service) + text_size(event->subject) + text_size(reason));
     if (r == NULL)

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/ascii.h"
 #include "control/notify/alert_line.h"
 #include "control/notify/private.h"
 
@@ -47,7 +48,7 @@ void announcement_write(const struct notify *n, struct buf *out)
 static const char *next_notifier(const struct announcement *a, const char **at, char line[ALERT_LINE_MAX])
 {
     while (alert_line_next(at, a->text + a->len, line))
-        if (strncmp(line, NOTIFIER_WORD, strlen(NOTIFIER_WORD)) == 0)
+        if (ascii_has_prefix(line, NOTIFIER_WORD))
             return line + strlen(NOTIFIER_WORD);
     return NULL;
 }

@@ -222,7 +222,7 @@ static void include_alerts(const struct notify *n, const struct notify_receiver 
     if (to->is_repeat)
         m->id = to->repeat_id;
     if (has_local)
-        m->id ^= hash_bytes(n->sender, strlen(n->sender), 0); /* other nodes may use the same number */
+        m->id ^= hash_text(n->sender, 0); /* other nodes may use the same number */
 }
 
 /* Selects the alerts for the notifier, marks them as in flight, and fills in the message's events and counts.

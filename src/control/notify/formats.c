@@ -11,6 +11,7 @@
 #include "base/clock.h"
 #include "base/json.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "control/notify/text.h"
 
 #define QUOTED_LINE_MAX  76                                  /* line length limit, excluding CRLF */
@@ -110,8 +111,7 @@ static const char *escape(char c, bool is_slack)
  * links. */
 static void write_chat(const struct notify_message *m, size_t max, bool is_slack, struct buf *out)
 {
-    struct buf plain;
-    buf_init(&plain, 0);
+    struct buf plain = {0};
     notify_text(m, max, &plain);
     for (size_t i = 0; i < plain.len; i++) {
         char c = (char)plain.data[i];
@@ -130,9 +130,8 @@ static void write_chat(const struct notify_message *m, size_t max, bool is_slack
 /* Writes the message as a JSON member. Halves the number of listed events until the text fits CHAT_MAX. */
 static void put_chat(const struct notify_message *m, const char *key, bool is_slack, struct json *j)
 {
-    struct buf text;
+    struct buf text = {0};
     size_t max = NOTIFY_LISTED;
-    buf_init(&text, 0);
     write_chat(m, max, is_slack, &text);
     while (text.len > CHAT_MAX && max > 0) {
         max /= 2;
@@ -148,7 +147,7 @@ static void put_chat(const struct notify_message *m, const char *key, bool is_sl
 
 static void put_optional(struct json *j, const char *key, const char *text)
 {
-    if (text != NULL && text[0] != '\0')
+    if (!cstr_is_empty(text))
         json_text(j, key, text);
 }
 

@@ -66,8 +66,7 @@ static bool has_room_for_line(const struct buf *chunk)
 /* Rewrites the current chunk with as many events as fit. If it is full, starts a new one and deletes the oldest. */
 static void write_chunk(struct history *h)
 {
-    struct buf value;
-    buf_init(&value, 0);
+    struct buf value = {0};
     uint64_t last_number = h->from;
     while (has_room_for_line(&value)) {
         const struct alert_event *event = alert_history_next(h->tracker, last_number);

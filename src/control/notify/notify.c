@@ -57,7 +57,8 @@ void notify_free(struct notify *n)
     free(n);
 }
 
-struct notify_receiver *notify_find(struct notify *n, const char *name)
+/* Returns NULL for an unknown name. */
+static struct notify_receiver *notify_find(struct notify *n, const char *name)
 {
     for (size_t i = 0; i < CONFIG_NOTIFY_MAX; i++)
         if (n->notifiers[i].config != NULL && strcmp(n->notifiers[i].name, name) == 0)
@@ -415,10 +416,10 @@ void notify_tick(struct notify *n, const struct loop_time *t)
     end_crash_loops(n, t);
     alert_tracker_verify(n->tracker, has_settled, t->wall_us);
     alerts_trim(n->alerts);
-    (void)notify_evaluate(n, t);
+    notify_evaluate(n, t);
     if (has_settled || n->alerts->n_unverified == 0)
         tick_receivers(n, t);
-    (void)notify_save(n, t);
+    notify_save(n, t);
 }
 
 /* Returns the monotonic time at which the notifier's grouping window ends, its reminder is due or its pending message

@@ -7,6 +7,7 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "platform/config/option.h"
 
@@ -83,14 +84,6 @@ static int hours_set(const struct option *row, const char *value, void *base, st
 
 /* ── URLs, servers and mail addresses ── */
 
-/* Returns the text after `prefix`, or NULL if it does not start with it. */
-static const char *after_prefix(const char *text, const char *prefix)
-{
-    if (strncmp(text, prefix, strlen(prefix)) != 0)
-        return NULL;
-    return text + strlen(prefix);
-}
-
 static bool is_host_and_port(const char *text)
 {
     size_t host_len;
@@ -104,9 +97,9 @@ static int url_set(const struct option *row, const char *value, void *base, stru
 {
     if (value[0] == '\0')
         return option_text.set(row, value, base, e);
-    const char *rest = after_prefix(value, "http://");
+    const char *rest = ascii_after_prefix(value, "http://");
     if (rest == NULL)
-        rest = after_prefix(value, "https://");
+        rest = ascii_after_prefix(value, "https://");
     if (rest == NULL)
         return err_set(e, ERR_BADARG, "invalid URL: must begin with http:// or https://"); /* It may be secret. */
     if (value[strspn(value, URL_CHARS)] != '\0')
@@ -115,7 +108,7 @@ static int url_set(const struct option *row, const char *value, void *base, stru
         return err_set(e, ERR_BADARG, "the URL is too long: at most %llu bytes", (unsigned long long)row->max);
     char authority[CONFIG_HOST_MAX + sizeof(":65535")];
     size_t len = strcspn(rest, "/?#");
-    snprintf(authority, sizeof(authority), "%.*s", (int)len, rest);
+    CSTR_COPY_N(authority, rest, len);
     if (len >= sizeof(authority) || !is_host_and_port(authority))
         return err_set(e, ERR_BADARG,
                        "expected host or host:port after the scheme; put credentials in user and password_file");
@@ -126,9 +119,9 @@ static int url_set(const struct option *row, const char *value, void *base, stru
  * "/dev/log". Accepts an empty value. Returns 0 or an error. */
 static int server_set(const struct option *row, const char *value, void *base, struct err *e)
 {
-    const char *host = after_prefix(value, "smtp://");
+    const char *host = ascii_after_prefix(value, "smtp://");
     if (host == NULL)
-        host = after_prefix(value, "smtps://");
+        host = ascii_after_prefix(value, "smtps://");
     if (host == NULL)
         host = value;
     bool is_socket_path = value[0] == '/';
@@ -370,7 +363,7 @@ const struct config_section notify_section = {
 static uint64_t hash_texts(uint64_t hash, char *const *texts, size_t n)
 {
     for (size_t i = 0; i < n; i++)
-        hash = hash_bytes(texts[i], strlen(texts[i]), hash);
+        hash = hash_text(texts[i], hash);
     return hash_bytes("", 1, hash); /* It separates the lists. */
 }
 

@@ -29,7 +29,7 @@ bool notify_matches(const char *pattern, const char *name)
 
 static uint64_t name_hash(const struct notify *n, const char *folded)
 {
-    return hash_bytes(folded, strlen(folded), n->alerts->hash_key);
+    return hash_text(folded, n->alerts->hash_key);
 }
 
 static struct silence *find(const struct notify *n, const char *folded)
@@ -184,7 +184,7 @@ int notify_request_silence(struct notify *n, struct registry *r, const struct si
                            const struct loop_time *t, struct err *e)
 {
     const struct actor *actor = &request->client->actor;
-    struct notify_silence silence = {.service = request->service, .note = request->note != NULL ? request->note : ""};
+    struct notify_silence silence = {.service = request->service, .note = cstr_or_empty(request->note)};
     uint64_t duration_ms;
     int rc = duration_parse_compound(request->duration, &duration_ms);
     if (rc != 0 || duration_ms > SILENCE_MS_MAX)
@@ -251,7 +251,7 @@ void silences_tick(struct notify *n, const struct loop_time *t)
 bool silence_covers(const struct notify *n, const struct alert *alert)
 {
     char service[SERVICE_NAME_MAX + 1];
-    snprintf(service, sizeof(service), "%.*s", (int)strcspn(alert->key, "/"), alert->key);
+    CSTR_COPY_UNTIL(service, alert->key, "/");
     if (find(n, service) != NULL)
         return true;
     LIST_FOR_EACH (const struct silence, s, &n->patterns, pattern_link)

@@ -19,6 +19,7 @@
 
 #include "base/hash.h"
 #include "base/minmax.h"
+#include "base/text/ascii.h"
 #include "control/notify/alert_line.h"
 #include "control/notify/private.h"
 
@@ -77,8 +78,7 @@ static void save_next_value(struct notify *n, struct notify_receiver *from, stru
 static void continue_save(struct notify *n, struct notify_receiver *from)
 {
     struct notifier_values *v = &from->values;
-    struct buf value;
-    buf_init(&value, 0);
+    struct buf value = {0};
     struct alert *alert = alerts_since(n->alerts, v->after);
     bool has_only_new_changes = alert != NULL && alert->change > v->end;
     while (alert != NULL && value.len + ALERT_LINE_MAX <= NOTIFY_VALUE_MAX) {
@@ -202,7 +202,7 @@ bool notify_parse_key(const char *key, char id[NOTIFY_NOTIFIER_ID_MAX + 1], unsi
 
 void notify_load(struct notify *n, uint64_t notifiers, const char *key, const void *value, size_t len)
 {
-    if (strncmp(key, NOTIFY_SILENCE_KEY, strlen(NOTIFY_SILENCE_KEY)) == 0) {
+    if (ascii_has_prefix(key, NOTIFY_SILENCE_KEY)) {
         silence_restore(n, key + strlen(NOTIFY_SILENCE_KEY), value, len);
         return;
     }

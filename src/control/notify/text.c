@@ -45,9 +45,8 @@ struct line {
     char text[512]; /* scratch space, larger than any two phrases; the summary is truncated later */
 };
 
-static void add(struct line *l, const char *fmt, ...) PRINTF_LIKE(2, 3);
 /* Appends formatted text to the line, and truncates what does not fit. */
-static void add(struct line *l, const char *fmt, ...)
+PRINTF_LIKE(2, 3) static void add(struct line *l, const char *fmt, ...)
 {
     va_list args;
     va_start(args, fmt);

@@ -10,6 +10,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "base/text/quote.h"
 
@@ -278,11 +279,6 @@ static void write_option(struct buf *out, const char *key, const char *value)
     quote_write(out, value);
 }
 
-static int compare_names(const void *a, const void *b)
-{
-    return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 /* Writes one option for each value of a header. Returns false if the name contains a colon, or if `values` is neither
  * null nor a list of strings. */
 static bool write_header(struct buf *out, const char *name, const json_t *values)
@@ -314,7 +310,7 @@ static int write_headers(struct decoder *d, const struct json_pos *p, struct buf
     size_t n = 0;
     json_object_foreach (p->value, name, values)
         names[n++] = name;
-    qsort(names, n, sizeof(*names), compare_names);
+    qsort(names, n, sizeof(*names), cstr_compare_items);
     bool is_valid = json_is_object(p->value);
     for (size_t i = 0; is_valid && i < n; i++)
         is_valid = write_header(out, names[i], json_object_get(p->value, names[i]));
@@ -382,8 +378,7 @@ static int copy_spec(struct decoder *d, const struct json_pos *p, struct buf *sp
 static int write_spec(struct decoder *d, const struct json_pos *p, struct check_fields *c, const char **out)
 {
     size_t first_option = apply_type_fields(d, c);
-    struct buf spec;
-    buf_init(&spec, 0);
+    struct buf spec = {0};
     write_target(&spec, c);
     int rc = write_options(d, c, first_option, &spec);
     if (rc == 0)

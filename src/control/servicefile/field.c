@@ -1,13 +1,13 @@
 /* Key lookup and scalar conversion for the field tables. Nothing here is specific to services or checks. */
 #include "control/servicefile/field.h"
 
-#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/duration.h"
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/text/ascii.h"
 #include "base/text/nearest.h"
 #include "model/spec/attribute.h"
 
@@ -99,7 +99,7 @@ bool field_key_equals(const char *a, const char *b)
             a++;
         while (*b == '_')
             b++;
-        if (*a == '\0' || tolower((unsigned char)*a) != tolower((unsigned char)*b))
+        if (*a == '\0' || ascii_to_lower(*a) != ascii_to_lower(*b))
             return *a == *b;
     }
 }

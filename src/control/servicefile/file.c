@@ -10,6 +10,8 @@
 #include "base/array.h"
 #include "base/hash.h"
 #include "base/must.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/text/host_port.h"
 #include "control/servicefile/backup.h"
 #include "control/servicefile/definition.h"
@@ -331,7 +333,7 @@ static void warn_of_loose_checks(struct service_reader *r)
 static bool has_consul_ttl_check(const struct definition *def)
 {
     for (const struct definition_item *item = def->first[ATTRIBUTE_CHECK]; item != NULL; item = item->next)
-        if (!json_is_string(item->pos.value) && strncmp(item->value, "ttl ", strlen("ttl ")) == 0)
+        if (!json_is_string(item->pos.value) && ascii_has_prefix(item->value, "ttl "))
             return true;
     return false;
 }
@@ -672,10 +674,10 @@ static int keep_text(struct service_reader *r, size_t len)
 static int report_hcl(const struct service_file_options *o, struct buf *warnings, struct err *e)
 {
     struct err problem;
-    (void)err_set(&problem, ERR_BADARG,
-                  "%.100s: HCL is not supported, so this file registers nothing; rewrite any services in it as JSON "
-                  "(see rollcall-services(5))",
-                  o->label);
+    err_set(&problem, ERR_BADARG,
+            "%.100s: HCL is not supported, so this file registers nothing; rewrite any services in it as JSON "
+            "(see rollcall-services(5))",
+            o->label);
     if (o->rejects_hcl)
         return err_set(e, ERR_BADARG, "%s", problem.text);
     if (warnings != NULL)
@@ -694,7 +696,7 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
     if (len > size_max)
         return err_set(e, ERR_LIMIT, "%s: the file exceeds %zu bytes", o->label, size_max);
     const char *extension = strrchr(o->label, '.');
-    if (extension != NULL && strcmp(extension, ".hcl") == 0)
+    if (cstr_equal(extension, ".hcl"))
         return report_hcl(o, warnings, e);
     int rc = json_source_parse(&r.decoder.text, len, &root);
     if (rc != 0)

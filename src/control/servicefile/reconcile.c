@@ -278,9 +278,10 @@ static int collect(struct static_set *p, const struct static_sink *sink, struct 
     if (rows == NULL)
         return ERR_NOMEM;
     for (size_t i = 0; i < p->n_files; i++) {
-        p->files[i]->n_rejected = 0;
-        for (size_t k = 0; k < count_defined(p->files[i]); k++)
-            rows[n++] = (struct static_row){.item = p->files[i]->content.items[k], .file = p->files[i]};
+        struct static_file *file = p->files[i];
+        file->n_rejected = 0;
+        for (size_t k = 0; k < count_defined(file); k++)
+            rows[n++] = (struct static_row){.item = file->content.items[k], .file = file};
     }
     qsort(rows, n, sizeof(*rows), compare_rows);
     size_t n_kept = 0;

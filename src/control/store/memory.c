@@ -29,7 +29,6 @@ static void memory_close(struct store *store)
 
 static int memory_open(const char *path, void (*wake)(void *), void *wake_arg, struct store **out, struct err *e)
 {
-    (void)path;
     struct memory_store *s = calloc(1, sizeof(*s));
     if (s == NULL)
         return err_set_code(e, ERR_NOMEM);
@@ -46,7 +45,6 @@ static int memory_open(const char *path, void (*wake)(void *), void *wake_arg, s
 
 static uint64_t memory_revision(const struct store *s)
 {
-    (void)s;
     return 0;
 }
 
@@ -113,7 +111,6 @@ static int memory_kv_set(struct store *store, const char *key, const void *value
 static int memory_kv_each(struct store *store, kv_visit_fn *each, void *arg, struct err *e)
 {
     struct memory_store *s = (struct memory_store *)store;
-    (void)e;
     return kv_each(&s->kv, each, arg);
 }
 

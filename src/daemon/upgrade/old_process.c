@@ -23,6 +23,7 @@
 #include "base/io/file.h"
 #include "base/log.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "daemon/server.h"
 #include "daemon/upgrade/handover.h"
 #include "nameserver/workers/module.h"
@@ -222,7 +223,7 @@ static void send_released(struct server *s)
         m.fds[m.n_fds++] = fileno(leases);
     }
     snprintf(m.text, sizeof(m.text), HANDOVER_RELEASED " %" PRIu64 " %" PRIu64 " %s", s->registry_id,
-             registry_revision(s->registry), u->saved_path != NULL ? u->saved_path : "");
+             registry_revision(s->registry), cstr_or_empty(u->saved_path));
     (void)!handover_send(u->fd, &m); /* on_message detects it if the new process has exited. */
     if (hosts != NULL)
         fclose(hosts);

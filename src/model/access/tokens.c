@@ -102,15 +102,15 @@ static int add_pattern(const struct token_position *p, struct access_token *t, c
 /* Returns whether the word has the form read=SERVICES or write=SERVICES. */
 static bool is_service_list(const char *word)
 {
-    return strncmp(word, "read=", strlen("read=")) == 0 || strncmp(word, "write=", strlen("write=")) == 0;
+    return ascii_has_prefix(word, "read=") || ascii_has_prefix(word, "write=");
 }
 
 /* Returns the quota of the token that a word such as storage_quota=1g sets, or NULL for any other word. */
 static uint64_t *quota_named_by(struct access_token *t, const char *word)
 {
-    if (strncmp(word, "storage_quota=", strlen("storage_quota=")) == 0)
+    if (ascii_has_prefix(word, "storage_quota="))
         return &t->quota.storage_bytes;
-    if (strncmp(word, "rate_quota=", strlen("rate_quota=")) == 0)
+    if (ascii_has_prefix(word, "rate_quota="))
         return &t->quota.bytes_per_s;
     return NULL;
 }
@@ -193,8 +193,7 @@ static int parse_rights(const struct token_position *p, struct access_token *t, 
     char *text = malloc(len + 1);
     if (text == NULL)
         return nomem(p);
-    memcpy(text, rights, len);
-    text[len] = '\0';
+    cstr_from_bytes(text, rights, len);
     int rc = parse_words(p, t, text);
     free(text);
     return rc;
@@ -501,7 +500,7 @@ static void login_by_hash(struct access_client *c, const struct access_tokens *t
 void access_login(struct access_client *c, const struct access_tokens *t, const char *secret)
 {
     char hash[TOKEN_HASH_LEN + 1] = "";
-    bool needs_hash = t != NULL && secret != NULL && secret[0] != '\0';
+    bool needs_hash = t != NULL && !cstr_is_empty(secret);
     if (needs_hash && !access_hash(secret, hash))
         login_by_hash(c, t, NULL);
     else

@@ -66,6 +66,7 @@ struct check_state {
     uint64_t failing_since_ms; /* If `fall` is not 0, the lease clock time at which the first of those probes began. */
     char *output;              /* Owned; see struct check_output. */
 };
+_Static_assert(CHECK_OUTPUT_MAX <= 1 << 10, "check_state.public_len has 10 bits");
 
 struct check_result {
     enum check_status status; /* Not CHECK_NONE. */

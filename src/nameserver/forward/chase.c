@@ -66,7 +66,7 @@ static void set_step(struct forward_chase *chase, const struct forward_waiter *w
                      uint16_t type)
 {
     size_t whole_name = forward_query_name_len(&w->query);
-    (void)forward_query_rename(&w->query, whole_name, name, &chase->step); /* A whole name always fits. */
+    forward_query_rename(&w->query, whole_name, name, &chase->step); /* A whole name always fits. */
     wire_put16(chase->step.bytes + chase->step.end - DNS_QUESTION_FIXED, type);
 }
 
@@ -326,7 +326,7 @@ static size_t run_own_subdomain_step(struct forward *f, struct forward_waiter *w
     memcpy(domain.wire, subdomain->wire + label_len, domain.len);
 
     struct forward_query q;
-    (void)forward_query_rename(&chase->step, subdomain->len, &domain, &q); /* The name becomes shorter. */
+    forward_query_rename(&chase->step, subdomain->len, &domain, &q); /* The name becomes shorter. */
     struct forward_local local = forward_local_query(f, w, &q);
     local.cap = local_limit(chase, w, local.len);
     size_t len = f->callbacks.answer_locally(f->callbacks.arg, &local);

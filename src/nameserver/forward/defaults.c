@@ -199,7 +199,7 @@ void defaults_choose(const struct defaults_memory *memory, const struct defaults
     }
 
     struct server_list next = {.n = 0};
-    (void)add_underlying(memory, host, &out->upstreams, &next);
+    add_underlying(memory, host, &out->upstreams, &next);
     server_list_add_all(&next, &host->listed);
     for (size_t i = 0; i < next.n; i++)
         if (!server_list_has(&out->upstreams, &next.servers[i]))

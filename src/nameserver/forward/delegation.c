@@ -132,8 +132,8 @@ static size_t find_slot(const struct forward *f, const struct forward_server *se
  * mask `busy` nor needed by an in-flight query. Returns NO_SLOT if there is none. */
 static size_t oldest_idle_slot(const struct forward *f, uint32_t busy)
 {
-    for (struct map_node *n = map_each(&f->inflight, NULL); n != NULL; n = map_each(&f->inflight, n))
-        busy |= CONTAINER_OF(n, struct forward_inflight, node)->servers;
+    MAP_FOR_EACH (struct forward_inflight, inflight, &f->inflight, node)
+        busy |= inflight->servers;
     size_t oldest = NO_SLOT;
     for (size_t i = f->options.table.n_servers; i < FORWARD_SERVERS_MAX; i++) {
         if ((busy & forward_server_bit(i)) != 0)

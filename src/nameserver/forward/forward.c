@@ -281,8 +281,7 @@ static bool suggests_loop(const struct forward_inflight *inflight, const uint8_t
 /* Sends the queries in flight on the default route again, if their eligible upstreams have changed. */
 static void reroute_default_queries(struct forward *f, uint64_t now_ms)
 {
-    for (struct map_node *n = map_each(&f->inflight, NULL); n != NULL; n = map_each(&f->inflight, n)) {
-        struct forward_inflight *inflight = CONTAINER_OF(n, struct forward_inflight, node);
+    MAP_FOR_EACH (struct forward_inflight, inflight, &f->inflight, node) {
         if (inflight->route == NULL || inflight->route->fallback == 0)
             continue;
         if (forward_eligible_servers(f, &inflight->query, inflight->route) == inflight->servers)
@@ -576,8 +575,8 @@ void forward_configure(struct forward *f, const struct forward_options *options,
 {
     if (memcmp(&f->options, options, sizeof(*options)) == 0)
         return;
-    for (struct map_node *n = map_each(&f->inflight, NULL); n != NULL; n = map_each(&f->inflight, n))
-        forward_attempts_close(f, CONTAINER_OF(n, struct forward_inflight, node));
+    MAP_FOR_EACH (struct forward_inflight, inflight, &f->inflight, node)
+        forward_attempts_close(f, inflight);
     memcpy(&f->options, options, sizeof(*options));
     f->has_clusters = false;
     for (size_t i = 0; i < options->table.n_routes; i++)
@@ -586,7 +585,7 @@ void forward_configure(struct forward *f, const struct forward_options *options,
         f->failovers[i].is_outdated = true;
     upstreams_reset(f);
     forward_cache_reset(f->cache, options->cache_bytes, options->stale_ms);
-    for (struct map_node *n = map_each(&f->inflight, NULL); n != NULL; n = map_each(&f->inflight, n))
-        inflight_restart(f, CONTAINER_OF(n, struct forward_inflight, node), now_ms);
+    MAP_FOR_EACH (struct forward_inflight, inflight, &f->inflight, node)
+        inflight_restart(f, inflight, now_ms);
     forward_loop_probe(f, forward_replaceable_servers(f), now_ms);
 }

@@ -266,7 +266,7 @@ static void recheck_idle_server(struct forward *f, struct forward_inflight *infl
 {
     int due = forward_server_to_recheck(f, inflight->untried & ~spares_after(inflight, server), now_ms);
     if (due >= 0)
-        (void)send_attempt(f, inflight, (uint8_t)due, now_ms);
+        send_attempt(f, inflight, (uint8_t)due, now_ms);
 }
 
 /* Returns how long to wait for `server` before the next attempt: its retransmission timeout or, if an ordered route has

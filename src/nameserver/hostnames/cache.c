@@ -17,6 +17,7 @@
 #include "base/map.h"
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/wheel.h"
 
@@ -101,11 +102,8 @@ static bool is_failing(const struct host *host)
 static struct host *host_find(const struct host_cache *cache, const char *name, char folded[FOLDED_MAX], uint64_t *hash)
 {
     size_t len = strnlen(name, FOLDED_MAX - 1);
-    for (size_t i = 0; i < len; i++) {
-        folded[i] = name[i];
-        if (name[i] >= 'A' && name[i] <= 'Z')
-            folded[i] |= 0x20;
-    }
+    for (size_t i = 0; i < len; i++)
+        folded[i] = ascii_to_lower(name[i]);
     folded[len] = '\0';
     *hash = hash_bytes(folded, len, cache->key);
     MAP_FOR_EACH_HASH (struct host, host, &cache->names, node, *hash)

@@ -65,12 +65,6 @@ const struct host_addresses *host_cache_addresses(const struct host_subscriber *
 const struct dns_name *host_cache_local_name(const struct host_cache *cache, const char *name);
 /* Returns the reason why the latest lookup failed, or "" if it succeeded or none has completed. */
 const char *host_cache_error(const struct host_subscriber *sub);
-/* Returns false while a new subscriber is still waiting for its first lookup to end. */
-static inline bool host_cache_has_result(const struct host_subscriber *sub)
-{
-    return !sub->is_waiting;
-}
-
 /* Returns the next host that has addresses: the first if `after` is NULL, and NULL after the last. */
 struct host *host_cache_each(const struct host_cache *cache, const struct host *after);
 /* Returns the cached addresses of a host. */

@@ -9,12 +9,12 @@
  * After an allocation failure, a target stays queued, and host_instances_resync creates the missing entries. */
 #include "nameserver/hostnames/instances.h"
 
-#include <ctype.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"
 #include "base/map.h"
+#include "base/text/ascii.h"
 #include "nameserver/publish/resolve.h"
 
 #define SERVICE_LISTS  1024  /* Services share these lists by hash. A collision only causes a needless search. */
@@ -87,7 +87,7 @@ int host_instances_new(struct host_cache *hosts, const struct publisher *p, uint
 /* Returns the list of the inputs that stand for the service with this normalised name. */
 static struct list *list_of_service(struct host_instances *r, const char *service)
 {
-    return &r->by_service[hash_bytes(service, strlen(service), r->key) % SERVICE_LISTS];
+    return &r->by_service[hash_text(service, r->key) % SERVICE_LISTS];
 }
 
 /* Frees a chain of inputs. */
@@ -245,7 +245,7 @@ static uint64_t hash_token(const struct host_instances *r, const struct instance
     const char *token = spec_token(spec);
     if (token == NULL)
         return r->key;
-    return hash_bytes(token, strlen(token), r->key);
+    return hash_text(token, r->key);
 }
 
 /* Finds the target of a spec, or creates it and queues it to be resolved. Returns NULL if out of memory. */
@@ -256,7 +256,7 @@ static struct target *get_target(struct host_instances *r, const struct instance
     char name[HOST_NAME_LEN_MAX + 1];
     size_t len = strlen(host);
     for (size_t i = 0; i <= len; i++)
-        name[i] = (char)tolower((unsigned char)host[i]);
+        name[i] = ascii_to_lower(host[i]);
     uint64_t hash = hash_bytes(name, len, token_hash);
     MAP_FOR_EACH_HASH (struct target, known, &r->targets, node, hash)
         if (known->token_hash == token_hash && strcmp(known->name, name) == 0)

@@ -208,8 +208,7 @@ static bool is_current_key(const struct publisher *p, const struct buf *key)
  * Otherwise updates only its RA and CHAOS options. After an error, the old snapshot remains in use. */
 static int update_snapshot(struct publisher *p, const struct publish_options *o, bool *is_replaced)
 {
-    struct buf key;
-    buf_init(&key, 0);
+    struct buf key = {0};
     pub_reload_key_write(&key, o);
     *is_replaced = false;
     int rc = 0;

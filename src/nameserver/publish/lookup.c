@@ -3,6 +3,8 @@
 
 #include <string.h>
 
+#include "base/text/ascii.h"
+
 /* Converts the labels below the domain to dotted text, with '-' for any '_' that does not start a label. Returns false
  * if the name cannot belong to a service. */
 static bool relative_text(char text[DNS_NAME_MAX], const struct dns_name *name, size_t apex_len)
@@ -76,7 +78,7 @@ static struct name_parts split_text(char *text)
 {
     bool is_peers = skip_label(&text, LABEL_PEERS);
     if (!is_peers)
-        (void)skip_label(&text, LABEL_ALL);
+        skip_label(&text, LABEL_ALL);
     const char *last = cut_label(text);
     if (last == NULL) /* NAME */
         return (struct name_parts){text, NAME_SERVICE, NULL, is_peers};
@@ -247,7 +249,7 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
     copy_service_label(text, out->owner);
     out->has_static_owner = is_static_name(p, d, "", out->owner) || is_static_name(p, d, "*.", out->owner);
     bool is_srv_name = text[0] == '_';
-    out->is_all = strncmp(text, LABEL_ALL ".", strlen(LABEL_ALL ".")) == 0;
+    out->is_all = ascii_has_prefix(text, LABEL_ALL ".");
     lookup_service(p, split_text(text), out);
     if (is_static || is_srv_name || out->is_all)
         return 0;
@@ -285,7 +287,7 @@ bool publish_is_service_name(const struct publisher *p, const char *host, const 
     if (dns_name_parse(host, &name, NULL) != 0)
         return false;
     dns_name_fold_exact(&name);
-    (void)publish_strip_own_subdomain(p, &name);
+    publish_strip_own_subdomain(p, &name);
     const struct snapshot_domain *d = snapshot_domain_of(snap, name.wire, name.len);
     char text[DNS_NAME_MAX];
     if (d == NULL || !relative_text(text, &name, d->apex.len))

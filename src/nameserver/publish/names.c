@@ -48,7 +48,7 @@ int pub_name_open_draft(struct publisher *p, struct pub_name *n)
 static uint64_t name_hash(const struct publisher *p, const struct pub_name *head, enum member_name_kind kind,
                           const char *label)
 {
-    return hash_bytes(label, strlen(label), p->key ^ (uintptr_t)head ^ kind);
+    return hash_text(label, p->key ^ (uintptr_t)head ^ kind);
 }
 
 struct pub_name *pub_name_find(const struct publisher *p, const struct pub_name *head, enum member_name_kind kind,

@@ -38,7 +38,6 @@ int publisher_new(struct answer_db *db, const struct registry *r, struct publish
     list_init(&p->unreported);
     list_init(&p->failed.order);
     template_source_init(&p->source);
-    buf_init(&p->reload_key, 0);
     *out = p;
     return 0;
 }

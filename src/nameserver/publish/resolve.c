@@ -191,7 +191,7 @@ static bool search_list(struct search *s, const struct member_list *list, struct
     for (member_slot slot = member_next(&at, every); slot != 0; slot = member_next(&at, every)) {
         s->result->cost++;
         if (s->result->cost > COST_MAX) {
-            (void)fail_at_limit(s, TOO_MANY);
+            fail_at_limit(s, TOO_MANY);
             break;
         }
         if (!filter.has_any_state && !is_in_service(slot))
@@ -315,7 +315,7 @@ static bool search_local(struct search *s, const struct snapshot_domain *d, cons
 static bool search_own_subdomain(struct search *s, const struct dns_name *name)
 {
     struct dns_name local = *name;
-    (void)publish_strip_own_subdomain(s->p, &local);
+    publish_strip_own_subdomain(s->p, &local);
     if (domain_of(s, &local) == NULL)
         return fail(s, NOT_FOUND);
     return search_name(s, &local);

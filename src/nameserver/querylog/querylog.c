@@ -102,7 +102,7 @@ static int filter_parse(const struct querylog *q, const char *name, struct query
             return rc;
         if (strlen(name) > DNS_LABEL_MAX)
             return err_set(e, ERR_BADARG, "the service name \"%.40s...\" is too long to appear in DNS", name);
-        (void)label_fold(name, out->service);
+        label_fold(name, out->service);
         return 0;
     }
     int rc = dns_name_parse(name, &out->suffix, e);
@@ -343,7 +343,7 @@ static uint64_t owner_of(const struct querylog *q, const struct access_client *c
 {
     const char *name = access_name(client);
     bool needs_operator = filter->service[0] == '\0' && !access_is_authenticated(client);
-    return hash_bytes(name, strlen(name), q->seed + needs_operator);
+    return hash_text(name, q->seed + needs_operator);
 }
 
 int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct writer *w, struct err *e)

@@ -10,9 +10,7 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "base/must.h"
-#include "nameserver/forward/io/module.h"
 #include "platform/net/hostnet/clients.h"
-#include "nameserver/publish/publish.h"
 #include "platform/sys/random.h"
 #include "platform/sys/secret.h"
 
@@ -84,8 +82,7 @@ static void add_source(struct buf *sources, const struct hostnet_address *a)
  * use. */
 static void update_host(struct nameserver *n)
 {
-    struct buf sources;
-    buf_init(&sources, 0);
+    struct buf sources = {0};
     for (size_t i = 0; i < n->deps.hostnet->n_addresses; i++)
         add_source(&sources, &n->deps.hostnet->addresses[i]);
     uint32_t count = (uint32_t)(sources.len / sizeof(struct balance_source));

@@ -145,7 +145,7 @@ static void make_room(struct tcp *t, struct tcp_client *client)
     if (is_client_full)
         close_oldest_of(t, client);
     else if (t->n_conns >= t->o.clients)
-        (void)close_oldest(t);
+        close_oldest(t);
     client->n--;
 }
 
@@ -195,8 +195,8 @@ static void conn_new(struct tcp *t, int fd, const struct sockaddr_storage *peer)
 /* Stops watching the listening sockets, and cancels the timer that would end a pause. */
 static void stop_accepting(struct tcp *t)
 {
-    for (struct list *at = t->listeners.next; at != &t->listeners; at = at->next)
-        ev_io_stop(t->deps.loop, &CONTAINER_OF(at, struct tcp_listener, link)->io);
+    LIST_FOR_EACH (struct tcp_listener, listener, &t->listeners, link)
+        ev_io_stop(t->deps.loop, &listener->io);
     ev_timer_stop(t->deps.loop, &t->pause_timer);
 }
 
@@ -211,8 +211,8 @@ static void pause_accepting(struct tcp *t)
 static void on_pause_end(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
     struct tcp *t = CONTAINER_OF(timer, struct tcp, pause_timer);
-    for (struct list *at = t->listeners.next; at != &t->listeners; at = at->next)
-        ev_io_start(loop, &CONTAINER_OF(at, struct tcp_listener, link)->io);
+    LIST_FOR_EACH (struct tcp_listener, listener, &t->listeners, link)
+        ev_io_start(loop, &listener->io);
 }
 
 /* Accepts up to ACCEPT_BATCH connections. If descriptors or memory run out, closes the longest idle connection, or

@@ -126,7 +126,7 @@ static enum conn_state process(struct tcp_conn *c, size_t len)
         size_t n = answer_query(c, &t->in[at + 2], query_len, &t->out[out_len], &item);
         if (n == 0 && item.forward_len == 0) {
             counter_add(&t->deps.counters->tcp_malformed, 1);
-            (void)send_responses(c, t->out, out_len);
+            send_responses(c, t->out, out_len);
             return CONN_CLOSED;
         }
         at += 2 + query_len;

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/ascii.h"
 #include "model/spec/address.h"
 
 static bool is_server_address(const char *text)
@@ -11,7 +12,7 @@ static bool is_server_address(const char *text)
     struct address address;
     size_t host_len;
     uint16_t port;
-    if (text[0] == '/' || strncmp(text, "unix:/", strlen("unix:/")) == 0)
+    if (text[0] == '/' || ascii_has_prefix(text, "unix:/"))
         return true;
     if (option_host(text, &host_len, &port) == 0)
         return true;

@@ -187,11 +187,9 @@ struct config_layer {
     size_t len;
 };
 
-/* Parses and validates `text`, which messages call `label`. Returns 0, ERR_NOMEM, or ERR_BADARG with a message such as
- * "FILE:LINE: unknown key \"tll\" in [dns]; did you mean \"ttl\"?". The caller frees the result. */
-int config_parse(const char *text, size_t len, const char *label, const struct config_source *src, struct config **out,
-                 struct err *e) MUST_CHECK;
-/* Like config_parse(), for several layers. Only the merged result is validated. The layers are not referenced later. */
+/* Parses the layers and validates the merged result, which the caller frees. The layers are not referenced later.
+ * Returns 0, ERR_NOMEM, or ERR_BADARG with a message such as
+ * "FILE:LINE: unknown key \"tll\" in [dns]; did you mean \"ttl\"?". */
 int config_parse_layers(const struct config_layer *layers, size_t n_layers, const struct config_source *src,
                         struct config **out, struct err *e) MUST_CHECK;
 void config_free(struct config *c); /* accepts NULL */

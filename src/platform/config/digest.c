@@ -1,12 +1,13 @@
 #include "platform/config/digest.h"
 
-#include <ctype.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "platform/config/option.h"
 
 #define NAMED_MAX   256 /* Beyond this many, the sections of one kind share a line, such as "[service *]". */
@@ -59,7 +60,7 @@ static uint64_t hash_words(const char *text, size_t len, bool are_domains)
     for (size_t i = 0; i <= len; i++) {
         bool is_end = i == len || strchr(separators, text[i]) != NULL;
         if (!is_end && n < sizeof(word))
-            word[n++] = are_domains ? (char)tolower((unsigned char)text[i]) : text[i];
+            word[n++] = are_domains ? ascii_to_lower(text[i]) : text[i];
         if (!is_end || n == 0)
             continue;
         if (are_domains && word[n - 1] == '.')
@@ -88,7 +89,7 @@ static uint64_t hash_option(const struct ini_section *s, const struct option *ro
 uint64_t digest_of_lines(const char *text)
 {
     uint64_t sum = 0;
-    while (text != NULL && *text != '\0') {
+    while (!cstr_is_empty(text)) {
         text += strspn(text, " \t\r\n");
         size_t len = strcspn(text, "\n");
         if (*text != '#')
@@ -146,7 +147,7 @@ static void add_named_sections(struct digest_entries *all, const struct config *
         const char *own_name = section->folds_name ? label_fold(s->name, folded) : s->name;
         snprintf(name, sizeof(name), "[%.16s %.64s]", section->name, own_name);
         if (shares_line)
-            sum += hash_bytes(name, strlen(name), hash);
+            sum += hash_text(name, hash);
         else
             add_entry(all, name, hash);
     }
@@ -191,7 +192,7 @@ bool digest_is_section(const char *name)
 
 static void copy_name(const char *line, char out[DIGEST_NAME_MAX])
 {
-    snprintf(out, DIGEST_NAME_MAX, "%.*s", (int)strcspn(line, "\t\n"), line);
+    cstr_copy_until(out, DIGEST_NAME_MAX, line, "\t\n");
 }
 
 /* Advances *at past its line, and returns the length of that line. */

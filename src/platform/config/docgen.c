@@ -4,6 +4,8 @@
  * them. */
 #include <string.h>
 
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "platform/config/option.h"
 
 #define SAMPLE_WIDTH 100
@@ -19,7 +21,7 @@ static const char *next_word(const char *text, size_t len)
 
 static bool has_default(const struct option *row)
 {
-    return row->value != NULL && row->value[0] != '\0';
+    return !cstr_is_empty(row->value);
 }
 
 /* Appends `text` as comment lines that start with "# ", wrapped at SAMPLE_WIDTH bytes. */
@@ -105,7 +107,7 @@ void config_write_sample(const struct config_schema *schema, struct buf *out)
 
 static bool is_sentence_end(const char *word, size_t len)
 {
-    bool is_ellipsis = len >= 3 && strncmp(word + len - 3, "...", 3) == 0;
+    bool is_ellipsis = len >= 3 && ascii_has_prefix(word + len - 3, "...");
     return !is_ellipsis && (word[len - 1] == '.' || word[len - 1] == '?');
 }
 

@@ -18,6 +18,7 @@
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/text/cstr.h"
 #include "base/text/nearest.h"
 #include "platform/config/option.h"
 
@@ -137,7 +138,7 @@ int ini_error(const struct ini_section *s, const char *key, struct err *e, const
             return err_set(e, ERR_BADARG, "-o %s.%s: %s", heading, key, reason);
     }
     if (origin.label == NULL) /* The section is in no layer. */
-        return err_set(e, ERR_BADARG, "[%s] %s: %s", heading, key != NULL ? key : "", reason);
+        return err_set(e, ERR_BADARG, "[%s] %s: %s", heading, cstr_or_empty(key), reason);
     if (key == NULL)
         return err_set(e, ERR_BADARG, "%s:%u: %s", origin.label, origin.line, reason);
     return err_set(e, ERR_BADARG, "%s:%u: [%s] %s: %s", origin.label, origin.line, heading, key, reason);
@@ -221,7 +222,7 @@ static uint64_t heading_hash(const struct config_section *section, const char *n
     char folded[REGION_NAME_MAX + 1]; /* also large enough for service names */
     if (section->folds_name)
         name = label_fold(name, folded);
-    return hash_bytes(name, strlen(name), (uintptr_t)section);
+    return hash_text(name, (uintptr_t)section);
 }
 
 struct ini_section *ini_find_named(const struct ini_file *file, const struct config_section *section, const char *name)
@@ -230,7 +231,7 @@ struct ini_section *ini_find_named(const struct ini_file *file, const struct con
         name = "";
     uint64_t hash = heading_hash(section, name);
     MAP_FOR_EACH_HASH (struct ini_section, s, &file->index, node, hash)
-        if (s->section == section && is_same_name(section, s->name != NULL ? s->name : "", name))
+        if (s->section == section && is_same_name(section, cstr_or_empty(s->name), name))
             return s;
     return NULL;
 }
@@ -357,7 +358,7 @@ static int heading_read(struct ini_input *r, const char *line, size_t len, struc
     while (close > begin && is_space(close[-1]))
         close--;
     char heading[CONFIG_LINE_MAX];
-    snprintf(heading, sizeof(heading), "%.*s", (int)(close - begin), begin);
+    CSTR_COPY_N(heading, begin, close - begin);
     return section_open(r->ini, heading, r->origin, &r->section, e);
 }
 
@@ -501,7 +502,6 @@ int ini_read(struct ini_file *file, const struct config_layer *layers, size_t n_
              struct err *e)
 {
     *file = (struct ini_file){.schema = src->schema};
-    buf_init(&file->overridden, 0);
     file->labels = calloc(MAX(n_layers, 1), sizeof(*file->labels));
     if (file->labels == NULL)
         return ERR_NOMEM;

@@ -3,10 +3,11 @@
  * Lists are comma-separated, and white space around the elements is ignored. The elements are parsed into a fixed-size
  * array. One invalid element makes the whole list invalid. */
 #include <arpa/inet.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/text/host_port.h"
 #include "base/text/number.h"
 #include "platform/config/option.h"
@@ -25,8 +26,7 @@ static int element_next(const char **at, char out[ELEMENT_MAX], struct err *e)
     size_t len = (size_t)(end - begin);
     if (len >= ELEMENT_MAX)
         return err_set(e, ERR_BADARG, "\"%.40s...\" is too long: at most %d bytes", begin, ELEMENT_MAX - 1);
-    memcpy(out, begin, len);
-    out[len] = '\0';
+    cstr_from_bytes(out, begin, len);
     return 0;
 }
 
@@ -95,7 +95,7 @@ int config_listen_parse(const char *text, struct config_listen *out, struct err 
     if (len >= sizeof(out->text))
         return err_set(e, ERR_BADARG, "listen address \"%.60s...\" is too long", text);
     memcpy(out->text, text, len + 1);
-    if (strncmp(text, "unix:", 5) == 0)
+    if (ascii_has_prefix(text, "unix:"))
         return unix_parse(text, out, e);
 
     const char *colon = strrchr(text, ':');
@@ -113,7 +113,7 @@ int config_listen_parse(const char *text, struct config_listen *out, struct err 
                        "invalid address \"%.60s\": enclose an IPv6 address in brackets, such as [::1]:%u", text,
                        out->port);
     if (!is_split)
-        snprintf(parts.host, sizeof(parts.host), "%.*s", (int)(colon - text), text);
+        CSTR_COPY_N(parts.host, text, colon - text);
     return err_set(e, ERR_BADARG, "invalid IP address \"%.40s\"; to listen on all addresses, use 0.0.0.0:%u or [::]:%u",
                    parts.host, out->port, out->port);
 }
@@ -167,8 +167,7 @@ static int cidr_parse(const char *text, struct config_network *out)
     size_t host_len = strcspn(text, "/");
     if (host_len >= sizeof(host))
         return ERR_BADARG;
-    memcpy(host, text, host_len);
-    host[host_len] = '\0';
+    cstr_from_bytes(host, text, host_len);
     out->is_v6 = strchr(host, ':') != NULL;
     if (inet_pton(out->is_v6 ? AF_INET6 : AF_INET, host, out->address) != 1)
         return ERR_BADARG;

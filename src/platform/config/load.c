@@ -161,13 +161,6 @@ static int sections_load(const struct ini_file *file, struct config *c, struct e
     return rc;
 }
 
-int config_parse(const char *text, size_t len, const char *label, const struct config_source *src, struct config **out,
-                 struct err *e)
-{
-    const struct config_layer layer = {.label = label, .text = text, .len = len};
-    return config_parse_layers(&layer, 1, src, out, e);
-}
-
 int config_parse_layers(const struct config_layer *layers, size_t n_layers, const struct config_source *src,
                         struct config **out, struct err *e)
 {

@@ -145,7 +145,7 @@ static bool is_secret(const struct option *row)
 /* Returns `value`, which may be NULL, as it may be shown. The result may point to `scratch`. */
 static const char *redact(const struct option *row, const char *value, char scratch[OPTION_REDACTED_MAX])
 {
-    if (value == NULL || value[0] == '\0')
+    if (cstr_is_empty(value))
         return value;
     if (is_secret(row))
         return SHARED_REDACTED;

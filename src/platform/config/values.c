@@ -9,9 +9,10 @@
 
 #include "base/duration.h"
 #include "base/size.h"
+#include "base/text/cstr.h"
 #include "base/text/number.h"
-#include "platform/config/option.h"
 #include "model/spec/spec.h"
+#include "platform/config/option.h"
 
 /* ── formatting of bounds ── */
 
@@ -284,9 +285,7 @@ static bool is_equal_text(const struct option *row, const void *a, const void *b
 {
     const char *x = *(char *const *)option_field_const(row, a);
     const char *y = *(char *const *)option_field_const(row, b);
-    if (x == NULL || y == NULL)
-        return x == y;
-    return strcmp(x, y) == 0;
+    return cstr_equal(x, y);
 }
 
 /* Validates a region name and stores a copy. The field stays NULL for an empty value. */

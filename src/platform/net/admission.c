@@ -2,7 +2,6 @@
 #include "platform/net/admission.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/hash.h"
 #include "platform/sys/random.h"
@@ -25,7 +24,7 @@ struct admission_owner {
 
 static uint64_t token_id(const struct admission *a, const char *token)
 {
-    return hash_bytes(token, strlen(token), a->key + 1);
+    return hash_text(token, a->key + 1);
 }
 
 /* Returns the record of the connections that owner `id`, a hashed address or token, has in `rank`, or NULL. */
@@ -137,7 +136,7 @@ static int assign(struct admission *a, struct admission_entry *entry, enum admis
 
 int admission_add(struct admission *a, struct admission_entry *entry, const char *address)
 {
-    entry->source = hash_bytes(address, strlen(address), a->key);
+    entry->source = hash_text(address, a->key);
     struct admission_owner *own = find(a, RANK_NEW, entry->source);
     bool is_full = a->n[RANK_NEW] + a->n[RANK_READER] + a->n[RANK_TRUSTED] >= a->limit;
     if (own != NULL && own->n >= a->source_limit)

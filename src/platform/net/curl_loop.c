@@ -76,8 +76,7 @@ static int set_timer(CURLM *multi, long timeout_ms, void *arg)
     ev_timer_stop(c->loop, &c->timer);
     if (timeout_ms < 0)
         return 0;
-    ev_now_update(c->loop); /* libev's cached time may be stale after a long iteration */
-    timer_restart(c->loop, &c->timer, (double)timeout_ms / 1000.0);
+    timer_restart_from_now(c->loop, &c->timer, (uint64_t)timeout_ms);
     return 0;
 }
 

@@ -446,7 +446,6 @@ struct grpc_call *grpc_call(struct grpc *g, const struct grpc_request *r, const 
                             .status = STATUS_NONE};
     list_init(&c->link);
     list_init(&c->ready_link);
-    buf_init(&c->in, 0);
     ev_timer_init(&c->deadline, on_deadline, r->timeout_ms / 1e3, 0.);
     c->deadline.data = c;
     if (submit(g, c, r) != 0) {

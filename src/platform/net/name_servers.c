@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "dns/resolv_conf.h"
@@ -133,7 +134,7 @@ void name_servers_read_search(const char *path, struct search_list *out)
 static void add_addresses_after(const char *prefix, char *line, struct server_list *out)
 {
     line += strspn(line, " \t");
-    if (strncmp(line, prefix, strlen(prefix)) != 0)
+    if (!ascii_has_prefix(line, prefix))
         return;
     char *rest = NULL;
     const char *word = strtok_r(line + strlen(prefix), SEPARATORS, &rest);

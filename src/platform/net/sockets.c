@@ -66,12 +66,13 @@ int sockets_fill(struct sockets *s, struct err *e)
  * `user`. */
 static int open_one(struct socket_list *s, size_t i, const char *user, struct inherited *inherited, struct err *e)
 {
-    s->fds[i] = inherited_take(inherited, &s->at[i], SOCK_STREAM, &s->owner[i]);
+    struct config_listen *at = &s->at[i];
+    s->fds[i] = inherited_take(inherited, at, SOCK_STREAM, &s->owner[i]);
     if (s->fds[i] >= 0)
-        return listen_adopt(&s->at[i], SOCK_STREAM, s->fds[i], e);
-    if (s->at[i].is_unix)
-        s->has_created_dir[i] = parent_dir_create(s->at[i].path, user);
-    return listen_open(&s->at[i], SOCK_STREAM, &s->fds[i], e);
+        return listen_adopt(at, SOCK_STREAM, s->fds[i], e);
+    if (at->is_unix)
+        s->has_created_dir[i] = parent_dir_create(at->path, user);
+    return listen_open(at, SOCK_STREAM, &s->fds[i], e);
 }
 
 int sockets_open_list(const struct config_listen *at, size_t n, const char *user, struct inherited *inherited,

@@ -25,15 +25,17 @@
 
 enum { FILE_CA, FILE_CERT, FILE_KEY, FILES };
 
+struct tls_file {
+    char *path; /* NULL if this file is not configured */
+    struct timespec ctime;
+    ino_t inode;
+    off_t size;
+};
+
 struct tls {
     SSL_CTX *ctx;
     bool is_insecure, is_probe, is_resp;
-    struct {
-        char *path; /* NULL if this file is not configured */
-        struct timespec ctime;
-        ino_t inode;
-        off_t size;
-    } files[FILES];
+    struct tls_file files[FILES];
 };
 
 struct tls_conn {
@@ -49,14 +51,15 @@ static bool poll_file_changes(struct tls *t)
 {
     bool has_changed = false;
     for (int i = 0; i < FILES; i++) {
+        struct tls_file *file = &t->files[i];
         struct stat st;
-        if (t->files[i].path == NULL || stat(t->files[i].path, &st) != 0)
+        if (file->path == NULL || stat(file->path, &st) != 0)
             continue;
-        has_changed |= st.st_size != t->files[i].size || st.st_ino != t->files[i].inode;
-        has_changed |= st.st_ctim.tv_sec != t->files[i].ctime.tv_sec || st.st_ctim.tv_nsec != t->files[i].ctime.tv_nsec;
-        t->files[i].inode = st.st_ino;
-        t->files[i].size = st.st_size;
-        t->files[i].ctime = st.st_ctim;
+        has_changed |= st.st_size != file->size || st.st_ino != file->inode;
+        has_changed |= st.st_ctim.tv_sec != file->ctime.tv_sec || st.st_ctim.tv_nsec != file->ctime.tv_nsec;
+        file->inode = st.st_ino;
+        file->size = st.st_size;
+        file->ctime = st.st_ctim;
     }
     return has_changed;
 }
@@ -392,7 +395,10 @@ static ssize_t translate_error(struct tls_conn *c, int rc, int os_errno, struct 
     return err_set(e, ERR_IO, "TLS: %s", oldest_error());
 }
 
-ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e)
+/* Reads up to `cap` bytes, performing the handshake as needed. Returns the byte count, ERR_MORE if the peer has closed
+ * the connection cleanly, or ERR_IO. On 0, retry when the socket is readable, or writable if tls_wants_write is
+ * true. */
+static ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e)
 {
     size_t n = 0;
     ERR_clear_error();
@@ -403,7 +409,10 @@ ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e)
     return (ssize_t)n;
 }
 
-ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *e)
+/* Writes up to `len` bytes, performing the handshake as needed. Returns the byte count, ERR_MORE if the peer has closed
+ * the connection cleanly, or ERR_IO. On 0, retry when the socket is readable, or writable if tls_wants_write is
+ * true. */
+static ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *e)
 {
     size_t n = 0;
     ERR_clear_error();

@@ -52,14 +52,6 @@ struct tls_conn;
  * or ERR_NOMEM. */
 int tls_open(struct tls *t, int fd, const char *name, struct tls_conn **out) MUST_CHECK;
 void tls_close(struct tls_conn *c); /* accepts NULL */
-/* Reads up to `cap` bytes, performing the handshake as needed. Returns the byte count, ERR_MORE if the peer has closed
- * the connection cleanly, or ERR_IO. On 0, retry when the socket is readable, or writable if tls_wants_write is
- * true. */
-ssize_t tls_read(struct tls_conn *c, void *to, size_t cap, struct err *e) MUST_CHECK;
-/* Writes up to `len` bytes, performing the handshake as needed. Returns the byte count, ERR_MORE if the peer has closed
- * the connection cleanly, or ERR_IO. On 0, retry when the socket is readable, or writable if tls_wants_write is
- * true. */
-ssize_t tls_write(struct tls_conn *c, const void *from, size_t len, struct err *e) MUST_CHECK;
 /* Continues the handshake. Returns 1 once it is complete, 0 if it must be called again when the socket is ready (see
  * tls_wants_write), ERR_MORE if the peer has closed the connection cleanly, or ERR_IO. */
 int tls_handshake(struct tls_conn *c, struct err *e) MUST_CHECK;

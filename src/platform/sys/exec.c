@@ -28,6 +28,7 @@
 #include "base/io/timer.h"
 #include "base/list.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "platform/sys/exec_child.h"
 
 /* musl and glibc before 2.36 have no wrapper for pidfds (Linux 5.4), and older headers also lack the numbers. */
@@ -117,8 +118,7 @@ static void report_result(struct child_process *j, int status, const char *summa
     struct program_runner *r = j->runner;
     void *arg = j->arg;
     uint64_t number = j->number;
-    memcpy(output, j->captured, j->captured_len);
-    output[j->captured_len] = '\0'; /* A NUL byte in the output truncates the string earlier. */
+    cstr_from_bytes(output, j->captured, j->captured_len); /* A NUL byte in the output truncates the string earlier. */
     if (j->is_dying)
         list_push(&r->dying, &j->link);
     else
@@ -211,7 +211,7 @@ static void on_child_exit(struct ev_loop *loop, ev_io *io, int revents)
         return;
     }
     if (j->pipe >= 0)
-        (void)read_output(j);
+        read_output(j);
     char summary[64] = "exit status unknown: the child process was already reaped";
     int status = PROGRAM_LOST;
     if (rc == 0)
@@ -333,8 +333,8 @@ int program_runner_new(struct ev_loop *loop, program_done_fn *done, struct progr
 /* Kills and frees all jobs of a list without reporting them. Waits up to REAP_MS for each to exit. */
 static void kill_all(struct list *jobs)
 {
-    for (struct list *at = jobs->next; at != jobs; at = at->next)
-        kill_group(CONTAINER_OF(at, struct child_process, link));
+    LIST_FOR_EACH (struct child_process, j, jobs, link)
+        kill_group(j);
     LIST_WHILE_FIRST (struct child_process, j, jobs, link) {
         siginfo_t end;
         struct pollfd fd = {.fd = j->pidfd, .events = POLLIN};

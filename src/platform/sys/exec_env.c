@@ -42,7 +42,6 @@ static char **build_array(const struct exec_env *e)
 void exec_env_init(struct exec_env *e)
 {
     *e = (struct exec_env){.n = 0};
-    buf_init(&e->text, 0);
     exec_env_put(e, "PATH", "", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin");
     exec_env_put(e, "LANG", "", "C.UTF-8");
 }

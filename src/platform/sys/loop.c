@@ -91,7 +91,7 @@ static void record_duration(struct main_loop *t, uint64_t spent_ms)
     if (spent_ms > SLOW_ITERATION_MS && may_log) {
         t->logged_ms = now_ms;
         log_event(
-            LOG_LEVEL_WARN, "slow_loop_iteration", "duration_ms", LOG_NUM((long long)spent_ms), "reason",
+            LOG_LEVEL_WARN, "slow_loop_iteration", "duration_ms", LOG_NUM(spent_ms), "reason",
             "the control thread was busy, which delayed registrations and health checks; DNS workers kept running",
             NULL);
     }
@@ -144,8 +144,7 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
     uint64_t sleep_ms = time_to_sleep_ms(t, next_ms, spent_ms);
     if (!log_flush())
         sleep_ms = MIN(sleep_ms, LOG_RETRY_MS);
-    ev_now_update(loop);
-    timer_restart(loop, &t->timer, (double)sleep_ms / 1e3);
+    timer_restart_from_now(loop, &t->timer, sleep_ms);
 }
 
 static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)

@@ -14,6 +14,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/text/cstr.h"
+
 #define DIR_MODE 0755
 
 /* Copies the directory part of `path` to `out`. Returns false if that part is missing, is "/", or is too long. */
@@ -25,8 +27,7 @@ static bool parent_dir(const char *path, char out[PATH_MAX])
     size_t len = (size_t)(slash - path);
     if (len == 0 || len >= PATH_MAX)
         return false;
-    memcpy(out, path, len);
-    out[len] = '\0';
+    cstr_from_bytes(out, path, len);
     return true;
 }
 

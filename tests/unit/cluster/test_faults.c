@@ -44,7 +44,7 @@ static void orphans_are_split_among_survivors(void **state)
     assert_int_equal(host_owned(&a, "c"), 0);
     assert_int_equal(host_owned(&a, "a") + host_owned(&a, "b"), 1000);
     assert_in_range(host_owned(&a, "a"), 400, 600);
-    assert_int_equal(host_status(&a).adopted + host_status(&b).adopted, 1000);
+    assert_int_equal(host_status(&a).counts.adopted + host_status(&b).counts.adopted, 1000);
     host_kill(&a);
     host_kill(&b);
 }
@@ -63,7 +63,7 @@ static void adoption_backs_off_while_etcd_is_full(void **state)
     host_kill(&c);
     cluster_fixture_run(&fixture, 30000);
     assert_int_equal(host_owned(&a, "c"), 50);
-    assert_in_range(host_status(&a).transactions, 3, 9);
+    assert_in_range(host_status(&a).counts.transactions, 3, 9);
     assert_true(host_status(&a).is_full);
     etcd_model_faults(fixture.etcd)->is_full = false;
     cluster_fixture_run(&fixture, 6000);
@@ -409,7 +409,7 @@ static void stalled_watch_is_restarted(void **state)
     etcd_model_faults(fixture.etcd)->skip_permille = 0;
     cluster_fixture_run(&fixture, 5000);
     assert_trace(&a, "paused, web/x of b, resumed");
-    assert_int_equal(host_status(&a).resyncs, 1);
+    assert_int_equal(host_status(&a).counts.resyncs, 1);
     host_kill(&a);
     host_kill(&b);
 }
@@ -431,7 +431,7 @@ static void lost_watch_event_is_repaired(void **state)
     assert_trace(&a, "done web/x, web/z of b");
     cluster_fixture_run(&fixture, 100000);
     assert_trace(&a, "paused, web/y of b, web/x gone: deregistered, resumed");
-    assert_int_equal(host_status(&a).repaired, 2);
+    assert_int_equal(host_status(&a).counts.repaired, 2);
     host_kill(&a);
     host_kill(&b);
 }

@@ -80,7 +80,7 @@ static void writes_are_batched(void **state)
     host_put_many(&a, "x", 250);
     cluster_fixture_run(&fixture, 100);
     assert_int_equal(a.n_done, 250);
-    assert_int_equal(host_status(&a).transactions, 3);
+    assert_int_equal(host_status(&a).counts.transactions, 3);
     host_kill(&a);
 }
 
@@ -180,7 +180,7 @@ static void invalid_values_count_as_deleted(void **state)
     host_delete(&a, "web", "y", 0);
     cluster_fixture_run(&fixture,
                         200000); /* etcd's key count includes the invalid keys. This must not trigger a resync. */
-    assert_int_equal(host_status(&a).resyncs, 1);
+    assert_int_equal(host_status(&a).counts.resyncs, 1);
     host_kill(&a);
 }
 

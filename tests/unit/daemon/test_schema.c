@@ -8,11 +8,12 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "platform/config/option.h"
-#include "daemon/schema.h"
-#include "platform/etcd/options.h"
 #include "api/http/options.h"
 #include "control/store/options.h"
+#include "daemon/schema.h"
+#include "platform/config/option.h"
+#include "platform/etcd/options.h"
+#include "tests/lib/c/config_text.h"
 #include "tests/lib/c/source_file.h"
 
 #define BUILT_WITH "not available, because rollcalld was built with "

@@ -45,16 +45,16 @@ static void settle(struct container *c)
 /* Logs the lines of `warnings`, and `error` unless it is NULL, if they differ from what was logged last. */
 static void report(struct container *c, const char *warnings, const char *error)
 {
-    uint64_t hash = hash_bytes(warnings, strlen(warnings), 0);
+    uint64_t hash = hash_text(warnings, 0);
     if (error != NULL)
-        hash = hash_bytes(error, strlen(error), hash);
+        hash = hash_text(error, hash);
     if (hash == c->problems_hash)
         return;
     c->problems_hash = hash;
     for (const char *at = warnings; *at != '\0'; at += strspn(at, "\n")) {
         char line[ERR_TEXT_MAX];
         size_t len = strcspn(at, "\n");
-        snprintf(line, sizeof(line), "%.*s", (int)len, at);
+        CSTR_COPY_N(line, at, len);
         log_event(LOG_LEVEL_WARN, "container_warning", "container", c->name, "reason", line, NULL);
         at += len;
     }
@@ -179,7 +179,7 @@ static void start_probe(struct container *c)
     if (strcmp(address, SOURCE_HOST_ADDRESS) == 0)
         address = source_host_address(c->table->source);
     char first[ADDRESS_TEXT_MAX];
-    snprintf(first, sizeof(first), "%.*s", (int)strcspn(address, ","), address);
+    CSTR_COPY_UNTIL(first, address, ",");
     /* If the host's address is a name or not known yet, loopback is the next best. */
     struct address parsed;
     if (address_parse(first, &parsed, NULL) != 0 || parsed.host != NULL)
@@ -194,11 +194,7 @@ static void arm_timer(struct container *c)
     at_ms = MIN(at_ms, c->inspect_at_ms);
     if (!c->probe.is_active)
         at_ms = MIN(at_ms, probe_ms);
-    ev_timer_stop(c->table->loop, &c->timer);
-    if (at_ms == LIFECYCLE_NEVER)
-        return;
-    uint64_t now_ms = clock_mono_ms();
-    timer_restart(c->table->loop, &c->timer, at_ms > now_ms ? (double)(at_ms - now_ms) / 1000 : 0);
+    timer_restart_at(c->table->loop, &c->timer, at_ms);
 }
 
 /* Call after any change of the lifecycle. */
@@ -240,8 +236,7 @@ static void translate(struct container *c, const struct inspection *i)
                   .is_address_chosen = !t->options.has_address,
                   .networks = t->own_networks},
     };
-    struct buf warnings;
-    buf_init(&warnings, 0);
+    struct buf warnings = {0};
     struct err e;
     spec_unref(c->translation.spec);
     int rc = container_translate(&in, &c->translation, &warnings, &e);
@@ -415,7 +410,7 @@ void container_handle_engine_loss(struct container *c)
 
 static uint64_t hash_id(const char *id)
 {
-    return hash_bytes(id, strlen(id), 0); /* The engine chooses IDs at random. */
+    return hash_text(id, 0); /* The engine chooses IDs at random. */
 }
 
 struct container *container_find(const struct container_table *t, const char *id)

@@ -11,8 +11,8 @@
 #include "base/io/timer.h"
 #include "base/list.h"
 
-#define CONNECT_TIMEOUT_S 2.0 /* allows for one lost SYN */
-#define PROXY_WAIT_S      0.5
+#define CONNECT_TIMEOUT_MS 2000 /* allows for one lost SYN */
+#define PROXY_WAIT_MS      500
 
 void port_probe_cancel(struct port_probe *p)
 {
@@ -31,11 +31,10 @@ static void finish(struct port_probe *p, enum port_state result)
     p->done(p, result);
 }
 
-static void finish_after(struct port_probe *p, double delay_s, enum port_state result)
+static void finish_after(struct port_probe *p, uint64_t delay_ms, enum port_state result)
 {
     p->timeout_result = result;
-    ev_now_update(p->loop);
-    timer_restart(p->loop, &p->timer, delay_s);
+    timer_restart_from_now(p->loop, &p->timer, delay_ms);
 }
 
 static void watch(struct port_probe *p, int events)
@@ -77,7 +76,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int revents)
     } else {
         p->is_connected = true;
         watch(p, EV_READ);
-        finish_after(p, PROXY_WAIT_S, PORT_OPEN);
+        finish_after(p, PROXY_WAIT_MS, PORT_OPEN);
     }
 }
 
@@ -90,7 +89,7 @@ static void connect_to(struct port_probe *p, const struct addrinfo *to)
         finish_after(p, 0, state_after(errno));
     } else {
         watch(p, EV_WRITE);
-        finish_after(p, CONNECT_TIMEOUT_S, PORT_UNREACHABLE);
+        finish_after(p, CONNECT_TIMEOUT_MS, PORT_UNREACHABLE);
     }
 }
 

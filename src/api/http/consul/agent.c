@@ -5,8 +5,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/hash.h"
 #include "api/http/consul/handlers.h"
+#include "base/hash.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 
 /* ── services ── */
 
@@ -137,10 +139,10 @@ static void write_health_entry(struct json *j, const struct http_call *call, con
 static bool wants_text(const struct http_call *call)
 {
     const char *format = http_param(call, "format");
-    if (format != NULL && strcmp(format, "text") == 0)
+    if (cstr_equal(format, "text"))
         return true;
     const char *accept = call->request->accept;
-    return accept != NULL && strncmp(accept, "text/plain", strlen("text/plain")) == 0;
+    return accept != NULL && ascii_has_prefix(accept, "text/plain");
 }
 
 /* Starts a response whose HTTP status reflects `worst`. Returns true if the caller must write the JSON body. With

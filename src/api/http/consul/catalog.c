@@ -1,8 +1,9 @@
 /* GET /v1/catalog/...: reports the services, instances and nodes of the whole cluster. */
-#include "base/minmax.h"
 #include "api/http/consul/consul.h"
 #include "api/http/consul/draft.h"
 #include "api/http/consul/handlers.h"
+#include "base/minmax.h"
+#include "base/text/cstr.h"
 
 /* ── instances of one service ── */
 
@@ -54,7 +55,7 @@ static bool is_selected(struct http_call *call, struct json *j, struct instance 
     if (!consul_has_node_meta(call, i))
         return false;
     const char *filter = http_param(call, "filter");
-    if (filter == NULL || filter[0] == '\0')
+    if (cstr_is_empty(filter))
         return true;
     struct http_mark mark = http_filter_mark(j);
     bool is_match = write_entry(call, j, i);

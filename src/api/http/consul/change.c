@@ -3,6 +3,7 @@
 #include "api/http/consul/consul.h"
 #include "api/http/consul/draft.h"
 #include "api/http/consul/handlers.h"
+#include "base/text/cstr.h"
 
 /* Prepares an event for an instance. The event can borrow the instance's names, because the registry copies them. */
 static void prepare_event(struct http_call *call, enum event_type type, const struct instance *i)
@@ -168,6 +169,6 @@ enum http_outcome consul_check_update(struct http_call *call)
         return http_fail(call, 400, "%s", e.text);
     enum check_status status = check_status_parse(status_name);
     if (status == CHECK_NONE)
-        return http_fail(call, 400, "Invalid check status: '%.64s'", status_name != NULL ? status_name : "");
+        return http_fail(call, 400, "Invalid check status: '%.64s'", cstr_or_empty(status_name));
     return report(call, status, output);
 }

@@ -30,7 +30,7 @@ static const char *output_at(const struct instance *i, uint16_t k)
     if (k < instance_n_checks(i) && i->checks->states[k].output != NULL)
         return i->checks->states[k].output;
     const char *stored = spec_check_meta(i->spec, META_OUTPUT, k);
-    return stored != NULL ? stored : "";
+    return cstr_or_empty(stored);
 }
 
 /* Consul has no separate types for checks with TLS. */
@@ -61,7 +61,7 @@ static void fill_real(const struct instance *i, uint16_t k, struct consul_check 
     out->status = status_at(i, k);
     out->output = output_at(i, k);
     out->public_len = k < instance_n_checks(i) ? i->checks->states[k].public_len : 0;
-    out->notes = notes != NULL ? notes : "";
+    out->notes = cstr_or_empty(notes);
     out->type = consul_type_name(http_check_spec(i, k)->type);
 }
 

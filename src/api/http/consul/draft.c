@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/ascii.h"
 #include "base/text/number.h"
 
 #define DECODE_FAILED "Request decode failed"
@@ -44,7 +45,7 @@ void consul_draft_fini(struct consul_draft *d)
 
 int consul_draft_add_check(struct consul_draft *d, const struct definition_check *c)
 {
-    if (strncmp(c->spec, "ttl ", strlen("ttl ")) != 0 && strstr(c->spec, " interval=") == NULL)
+    if (!ascii_has_prefix(c->spec, "ttl ") && strstr(c->spec, " interval=") == NULL)
         return err_set(&d->error, ERR_BADARG, "Invalid check: Interval must be > 0 for HTTP, TCP and GRPC checks");
     return definition_put_check(&d->decoder, &d->definition, c);
 }
@@ -181,7 +182,7 @@ static bool is_rebuilt(const char *key)
 {
     static const char *const prefixes[] = {META_CHECK, META_CHECKNAME, META_NOTES, META_RESULT, META_OUTPUT};
     for (size_t i = 0; i < FIELD_COUNT(prefixes); i++)
-        if (strncmp(key, prefixes[i], strlen(prefixes[i])) == 0)
+        if (ascii_has_prefix(key, prefixes[i]))
             return true;
     return strcmp(key, META_ID) == 0 || strcmp(key, META_NODE) == 0;
 }

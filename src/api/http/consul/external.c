@@ -424,7 +424,7 @@ static enum http_outcome begin_removal(struct http_call *call, json_t *body, str
     call->state = json_pack("[ss?]", f.node.text, f.service_id.text);
     call->free_state = consul_free_json;
     if (call->state == NULL)
-        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+        return http_fail_nomem(call);
     return remove_next(call);
 }
 

@@ -10,8 +10,9 @@
 #include <jansson.h>
 #include <stdlib.h>
 
-#include "base/text/ascii.h"
 #include "api/http/consul/regex.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 
 #define DEPTH_MAX   32
 #define PARTS_MAX   6    /* names in a selector */
@@ -327,7 +328,7 @@ static bool test_value(const struct test *t, const json_t *value)
 {
     if (t->types[t->n - 1] == SELECT_STRING) {
         const char *text = json_string_value(value);
-        return test_string(t, text != NULL ? text : "");
+        return test_string(t, cstr_or_empty(text));
     }
     if (t->op == TEST_EMPTY)
         return json_array_size(value) == 0 && json_object_size(value) == 0;
@@ -422,14 +423,14 @@ static bool eval_or(struct filter_parser *p)
 
 int http_filter_check(const char *text, const struct http_selector *selectors, struct err *e)
 {
-    if (text == NULL || text[0] == '\0')
+    if (cstr_is_empty(text))
         return 0;
     if (selectors == NULL)
         return err_set(e, ERR_BADARG, "this endpoint does not support ?filter; remove the parameter");
     if (strlen(text) > TEXT_MAX)
         return err_set(e, ERR_BADARG, "the filter exceeds %d bytes", TEXT_MAX);
     struct filter_parser p = {.at = text, .test_at = text, .selectors = selectors};
-    (void)eval_or(&p);
+    eval_or(&p);
     p.test_at = p.at;
     if (*p.at != '\0')
         fail(&p, "expected \"and\" or \"or\"");
@@ -468,7 +469,7 @@ void http_filter_rewind(struct json *j, const struct http_mark *mark)
 bool http_filter_apply(const char *text, const struct http_selector *selectors, struct json *j,
                        const struct http_mark *mark)
 {
-    if (text == NULL || text[0] == '\0' || j->out->failed)
+    if (cstr_is_empty(text) || j->out->failed)
         return true;
     json_t *element = json_loads(value_of(buf_cstr(j->out) + mark->len), JSON_DECODE_ANY, NULL);
     bool matches = eval_or(&(struct filter_parser){.at = text, .selectors = selectors, .element = element});

@@ -1,6 +1,7 @@
 /* GET /v1/health/...: lists instances and their health checks. */
 #include "api/http/consul/consul.h"
 #include "api/http/consul/handlers.h"
+#include "base/text/cstr.h"
 
 /* ── the instances of a service ── */
 
@@ -49,7 +50,7 @@ static void write_entry(struct http_call *call, struct json *j, struct instance 
 enum http_outcome consul_health_service(struct http_call *call)
 {
     const char *passing = http_param(call, "passing");
-    if (passing != NULL && passing[0] != '\0' && http_parse_bool(passing) < 0)
+    if (!cstr_is_empty(passing) && http_parse_bool(passing) < 0)
         return http_fail(call, 400, "Invalid value for ?passing: \"%.40s\"; use true or false", passing);
     static const struct http_list_kind kind = {.bracket = '[', .instance = write_entry, .next = consul_next_pass};
     return consul_list_instances(call, &kind);
@@ -131,13 +132,19 @@ static void list_in_state(struct http_call *call, struct json *j, struct instanc
         write_checks(call, j, i, call->args[0]);
 }
 
-enum http_outcome consul_health_state(struct http_call *call)
+/* Responds with the list, or blocks the query until anything in the registry changes. */
+static enum http_outcome list_when_changed(struct http_call *call, const struct http_list_kind *kind)
 {
-    static const struct http_list_kind kind = {.bracket = '[', .first = nodes_in_state, .instance = list_in_state};
     uint64_t index = http_latest_index(call->server);
     if (http_wait_if_unchanged(call, TOPIC_ALL, NULL, index))
         return HTTP_WAIT;
-    return consul_list(call, index, &kind);
+    return consul_list(call, index, kind);
+}
+
+enum http_outcome consul_health_state(struct http_call *call)
+{
+    static const struct http_list_kind kind = {.bracket = '[', .first = nodes_in_state, .instance = list_in_state};
+    return list_when_changed(call, &kind);
 }
 
 /* Writes the instance's checks if it is on the node that the path names. */
@@ -150,8 +157,5 @@ static void list_of_node(struct http_call *call, struct json *j, struct instance
 enum http_outcome consul_health_node(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .first = check_of_node, .instance = list_of_node};
-    uint64_t index = http_latest_index(call->server);
-    if (http_wait_if_unchanged(call, TOPIC_ALL, NULL, index))
-        return HTTP_WAIT;
-    return consul_list(call, index, &kind);
+    return list_when_changed(call, &kind);
 }

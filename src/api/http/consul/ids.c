@@ -9,7 +9,6 @@
  * If an entry cannot be allocated, the next lookup rebuilds the index from the registry. */
 #include "api/http/consul/ids.h"
 
-#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -19,6 +18,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 
 enum entry_kind {
     ENTRY_SERVICE, /* the text is a ServiceID */
@@ -53,9 +53,7 @@ bool http_meta_is_reserved(const char *key)
 
 const char *consul_node_meta_name(const char *key)
 {
-    if (!ascii_has_prefix(key, META_NODE_META))
-        return NULL;
-    return key + strlen(META_NODE_META);
+    return ascii_after_prefix(key, META_NODE_META);
 }
 
 /* Classifies a metadata pair. Returns false if its key is not indexed. */
@@ -77,11 +75,11 @@ static bool kind_of(const struct meta *m, uint8_t *kind)
 static uint64_t hash_of(const struct http_ids *ids, uint8_t kind, const char *text)
 {
     if (kind != ENTRY_NODE)
-        return hash_bytes(text, strlen(text), ids->key + kind);
+        return hash_text(text, ids->key + kind);
     char lower[CONSUL_ID_MAX];
     size_t len = strnlen(text, sizeof(lower));
     for (size_t k = 0; k < len; k++)
-        lower[k] = (char)tolower((unsigned char)text[k]);
+        lower[k] = ascii_to_lower(text[k]);
     return hash_bytes(lower, len, ids->key + kind);
 }
 
@@ -265,15 +263,15 @@ static struct instance *find_implicit(const struct http_ids *ids, const char *te
     size_t len = strcspn(text, ":");
     if (text[len] == '\0' || len > SERVICE_NAME_MAX || strlen(text + len + 1) > INSTANCE_ID_MAX)
         return NULL;
-    memcpy(name, text, len);
-    name[len] = '\0';
+    cstr_from_bytes(name, text, len);
     struct instance *i = registry_find(ids->registry, name, text + len + 1);
     if (i == NULL || spec_meta(i->spec, META_ID) != NULL)
         return NULL;
     return i;
 }
 
-bool http_has_check(const struct instance *i, const char *check_id, uint16_t *check)
+/* Returns whether `i`, which may be NULL, has this CheckID, and sets *check to the index of that check. */
+static bool http_has_check(const struct instance *i, const char *check_id, uint16_t *check)
 {
     *check = 0;
     if (i == NULL)
@@ -546,7 +544,7 @@ static const char *implicit_instance_id(const char *service, const char *service
 const char *http_instance_id(const char *service, const char *service_id, const char *node,
                              char out[INSTANCE_ID_MAX + 1], const char **meta_id)
 {
-    if (service_id == NULL || service_id[0] == '\0')
+    if (cstr_is_empty(service_id))
         service_id = service;
     *meta_id = service_id;
     if (strlen(service_id) >= HTTP_ID_MAX || strlen(service) >= HTTP_ID_MAX)

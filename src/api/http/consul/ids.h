@@ -55,8 +55,6 @@ struct instance *http_ids_node_next(const struct http_ids *ids, const struct ins
 /* Counts the instance's own checks or those inherited from its service, even if another node runs them. */
 uint16_t http_n_checks(const struct instance *i);
 const struct check_spec *http_check_spec(const struct instance *i, uint16_t check); /* check < http_n_checks */
-/* Returns whether `i`, which may be NULL, has this CheckID, and sets *check to the index of that check. */
-bool http_has_check(const struct instance *i, const char *check_id, uint16_t *check);
 /* Formats the instance's Consul ServiceID: the one in its metadata, or else SERVICE:ID. Returns `out`. */
 char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX]);
 /* Formats the Consul CheckID of the check with this index: the one in the metadata, or else the default. Returns

@@ -5,17 +5,14 @@
 #include <stdio.h>
 #include <strings.h>
 
+#include "api/http/consul/handlers.h"
 #include "base/array.h"
 #include "base/duration.h"
-#include "api/http/consul/handlers.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 
 #define PARSE_COST 8  /* time to filter a byte of JSON, relative to writing it */
 #define REGEX_COST 64 /* the same with the slowest regular expressions */
-
-static bool is_set(const char *value)
-{
-    return value != NULL && value[0] != '\0';
-}
 
 /* Returns true after setting an error response if the request names a namespace, partition, peer, sameness group or
  * segment other than the default one or a wildcard. */
@@ -35,12 +32,11 @@ static bool reject_scope(struct http_call *call)
     };
     for (size_t i = 0; i < ARRAY_LEN(scopes); i++) {
         const char *value = scopes[i].value;
-        if (!is_set(value))
+        if (cstr_is_empty(value))
             continue;
         if (strcmp(value, scopes[i].local) != 0 && strcmp(value, scopes[i].wildcard) != 0) {
-            (void)http_fail(call, 400,
-                            "%s \"%.64s\" is not supported: rollcall has a single catalog; remove the setting",
-                            scopes[i].name, value);
+            http_fail(call, 400, "%s \"%.64s\" is not supported: rollcall has a single catalog; remove the setting",
+                      scopes[i].name, value);
             return true;
         }
     }
@@ -50,7 +46,7 @@ static bool reject_scope(struct http_call *call)
 /* Consul answers these routes locally whatever ?dc says, and client libraries add it to every request. */
 static bool ignores_datacenter(const struct http_route *route)
 {
-    return strncmp(route->pattern, "/v1/agent/", strlen("/v1/agent/")) == 0 || route->run == consul_catalog_datacenters;
+    return ascii_has_prefix(route->pattern, "/v1/agent/") || route->run == consul_catalog_datacenters;
 }
 
 /* Returns true after setting an error response if the request names another datacenter. Routes that ignore ?dc are
@@ -58,12 +54,11 @@ static bool ignores_datacenter(const struct http_route *route)
 static bool reject_datacenter(struct http_call *call)
 {
     const char *dc = http_param(call, "dc");
-    if (!is_set(dc))
+    if (cstr_is_empty(dc))
         dc = http_param(call, "datacenter");
-    if (!is_set(dc) || strcmp(dc, call->server->datacenter) == 0 || ignores_datacenter(call->route))
+    if (cstr_is_empty(dc) || strcmp(dc, call->server->datacenter) == 0 || ignores_datacenter(call->route))
         return false;
-    (void)http_fail(call, 500, "No path to datacenter \"%.64s\": [http] datacenter is \"%s\"", dc,
-                    call->server->datacenter);
+    http_fail(call, 500, "No path to datacenter \"%.64s\": [http] datacenter is \"%s\"", dc, call->server->datacenter);
     return true;
 }
 
@@ -75,14 +70,14 @@ static bool reject_consistency(struct http_call *call)
         if (http_param(call, "stale") != NULL)
             mode = "stale";
         if (http_param(call, mode) != NULL) {
-            (void)http_fail(call, 400, "Cannot specify ?%s with ?consistent; remove one of them", mode);
+            http_fail(call, 400, "Cannot specify ?%s with ?consistent; remove one of them", mode);
             return true;
         }
     }
     const char *max_stale = http_param(call, "max_stale");
     uint64_t ignored_ms;
-    if (is_set(max_stale) && duration_parse_compound(max_stale, &ignored_ms) != 0) {
-        (void)http_fail(call, 400, "Invalid max_stale value \"%.40s\": expected a duration such as 5s", max_stale);
+    if (!cstr_is_empty(max_stale) && duration_parse_compound(max_stale, &ignored_ms) != 0) {
+        http_fail(call, 400, "Invalid max_stale value \"%.40s\": expected a duration such as 5s", max_stale);
         return true;
     }
     return false;
@@ -153,7 +148,7 @@ bool consul_is_on_node(const struct http_server *s, const struct instance *i, co
 bool consul_keep_if_matching(struct http_call *call, struct json *j, const struct http_mark *mark)
 {
     const char *text = http_param(call, "filter");
-    if (is_set(text)) {
+    if (!cstr_is_empty(text)) {
         bool may_have_regex = strstr(text, "matches") != NULL;
         size_t cost_per_byte = may_have_regex ? REGEX_COST : PARSE_COST;
         call->filter_cost += (j->out->len - mark->len) * cost_per_byte;

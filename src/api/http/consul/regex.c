@@ -151,7 +151,7 @@ static struct regex_part parse_atom(struct regex_parser *p)
     if (p->is_invalid)
         return EMPTY;
     if (consume(p, "(")) {
-        (void)consume(p, "?:"); /* No group captures. */
+        consume(p, "?:"); /* No group captures. */
         struct regex_part group = parse_choice(p);
         if (!consume(p, ")"))
             p->is_invalid = true;
@@ -216,7 +216,7 @@ static bool parse_quantifier(struct regex_parser *p, long *min, long *max)
     } else if (!consume(p, "*")) {
         return false;
     }
-    (void)consume(p, "?"); /* A lazy quantifier matches the same texts. */
+    consume(p, "?"); /* A lazy quantifier matches the same texts. */
     return true;
 }
 

@@ -12,8 +12,9 @@
 
 #include <stdlib.h>
 
-#include "base/text/cstr.h"
 #include "api/http/consul/handlers.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 
 #define RETRIES_MAX (2 * DEFINITION_CHECKS_MAX) /* each retry means that another request has succeeded */
 
@@ -57,11 +58,11 @@ json_t *consul_body(struct http_call *call)
     json_error_t e;
     json_t *json = json_loadb(call->request->body, call->request->body_len, 0, &e);
     if (json == NULL) {
-        (void)http_fail(call, 400, "Request decode failed: %s", e.text);
+        http_fail(call, 400, "Request decode failed: %s", e.text);
         return NULL;
     }
     if (!json_is_object(json)) {
-        (void)http_fail(call, 400, "Request decode failed: expected an object");
+        http_fail(call, 400, "Request decode failed: expected an object");
         json_decref(json);
         return NULL;
     }
@@ -108,7 +109,7 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
     if (call->state == NULL) {
         call->state = calloc(1, sizeof(struct consul_registration));
         if (call->state == NULL)
-            return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+            return http_fail_nomem(call);
         call->free_state = free;
     }
     struct consul_registration *r = call->state;
@@ -248,7 +249,7 @@ static int prepare_check_removal(struct http_call *call, json_t *body, struct co
 {
     uint16_t check;
     const struct instance *i = http_ids_check(call, NULL, call->args[0], &check);
-    if (strncmp(call->args[0], "_service_maintenance:", strlen("_service_maintenance:")) == 0)
+    if (ascii_has_prefix(call->args[0], "_service_maintenance:"))
         return err_set(&d->error, ERR_BADARG, "To end maintenance, use /v1/agent/service/maintenance/ID?enable=false");
     if (i == NULL || check >= i->spec->n_checks) /* checks from a [service NAME] section cannot be removed */
         return 0;

@@ -5,9 +5,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "base/hash.h"
-#include "base/text/number.h"
 #include "api/http/cache.h"
+#include "base/hash.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
+#include "base/text/number.h"
 
 /* ── response headers and indexes ── */
 
@@ -163,8 +165,8 @@ void consul_each_node(struct http_call *call, struct json *j, consul_node_fn *ea
 
 char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX])
 {
-    uint64_t a = hash_bytes(name, strlen(name), 1);
-    uint64_t b = hash_bytes(name, strlen(name), 2);
+    uint64_t a = hash_text(name, 1);
+    uint64_t b = hash_text(name, 2);
     /* The constants are the version and the variant of a random UUID (RFC 9562, section 5.4). */
     snprintf(out, CONSUL_NODE_ID_MAX, "%08" PRIx64 "-%04" PRIx64 "-4%03" PRIx64 "-%04" PRIx64 "-%012" PRIx64, a >> 32,
              (a >> 16) & 0xffff, a & 0xfff, 0x8000 | (b >> 50), b & UINT64_C(0xffffffffffff));
@@ -319,7 +321,7 @@ void consul_write_tagged_addresses(struct json *j, const char *key, const struct
         default_tagged_addresses(j, i->spec);
     for (uint16_t k = 0; k < i->spec->n_meta; k++) {
         const struct meta *m = &i->spec->more->meta[k];
-        if (strncmp(m->key, META_TAGGED, strlen(META_TAGGED)) != 0)
+        if (!ascii_has_prefix(m->key, META_TAGGED))
             continue;
         const char *space = strchr(m->value, ' '); /* The value is "PORT ADDRESS". */
         if (space != NULL)
@@ -367,7 +369,7 @@ void consul_write_locality(struct json *j, const struct instance *i)
     if (region == NULL && zone == NULL)
         return;
     json_open(j, "Locality", '{');
-    json_text(j, "Region", region != NULL ? region : "");
+    json_text(j, "Region", cstr_or_empty(region));
     if (zone != NULL)
         json_text(j, "Zone", zone);
     json_close(j, '}');

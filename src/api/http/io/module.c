@@ -5,9 +5,7 @@
 #include "api/http/io/module.h"
 #include "api/http/io/server.h"
 #include "api/http/options.h"
-#include "platform/net/sockets.h"
 #include "platform/net/tls.h"
-#include "control/notify/io/module.h"
 
 #define FOLLOW_RETRY_MS 2000
 

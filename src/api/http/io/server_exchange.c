@@ -13,10 +13,11 @@
 #include <string.h>
 #include <strings.h>
 
+#include "api/http/io/server_private.h"
 #include "base/array.h"
 #include "base/minmax.h"
+#include "base/text/ascii.h"
 #include "base/text/number.h"
-#include "api/http/io/server_private.h"
 
 #define CHECK_PATH         "/v1/agent/check/"
 #define STREAM_BLOCK       2048          /* libmicrohttpd's buffer size per stream */
@@ -96,7 +97,7 @@ static void submit_event(struct exchange *x)
 static void wait_for(struct exchange *x, const struct http_wait *wait)
 {
     if (http_waiters_add(&x->httpd->waiters, &x->waiter, wait) != 0) {
-        (void)http_fail(&x->call, 500, "out of memory");
+        http_fail(&x->call, 500, "out of memory");
         finish(x);
     }
 }
@@ -270,7 +271,6 @@ void *exchange_new(void *httpd, const char *target, struct MHD_Connection *conne
     list_init(&x->queue_link);
     list_init(&x->link);
     list_push(&x->httpd->exchanges, &x->link);
-    buf_init(&x->body, 0);
     return x;
 }
 
@@ -323,7 +323,7 @@ static void read_headers(struct exchange *x, const char *method)
     if (r->token == NULL && bearer != NULL && strncasecmp(bearer, "Bearer ", strlen("Bearer ")) == 0)
         r->token = bearer + strlen("Bearer ");
     r->is_cross_site = site != NULL && (strcmp(site, "cross-site") == 0 || strcmp(site, "same-site") == 0);
-    r->is_browser = agent != NULL && strncmp(agent, "Mozilla/", 8) == 0;
+    r->is_browser = agent != NULL && ascii_has_prefix(agent, "Mozilla/");
     r->is_probe = header(x, CHECK_PROBE_HEADER) != NULL;
     r->origin = header(x, "Origin");
     r->host = peer_is_tls(x->connection) ? NULL : header(x, "Host");
@@ -374,11 +374,11 @@ static void exchange_begin(struct exchange *x)
     int rc = http_target_parse(x->target, &x->request.target);
     *call = (struct http_call){.server = &x->httpd->server, .request = &x->request};
     if (rc != 0)
-        (void)http_fail(call, 400, rc == ERR_LIMIT ? "too many parameters" : "invalid request path or %% encoding");
+        http_fail(call, 400, rc == ERR_LIMIT ? "too many parameters" : "invalid request path or %% encoding");
     else if (x->body.failed)
-        (void)http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+        http_fail_nomem(call);
     else if (!peer_verify(x->peer))
-        (void)http_fail(call, 403, "a client certificate signed by [http] tls_client_ca is required");
+        http_fail(call, 403, "a client certificate signed by [http] tls_client_ca is required");
     else if (http_call_begin(call, &x->httpd->server, &x->request)) {
         update_rank(x, false);
         exchange_run(x, NULL, false);
@@ -439,7 +439,7 @@ void exchange_defer(struct exchange *x, bool is_timed_out)
  * Heartbeats keep instances alive, so they do not wait behind other requests. */
 static bool may_begin(struct exchange *x)
 {
-    bool is_heartbeat = strncmp(x->target, CHECK_PATH, strlen(CHECK_PATH)) == 0 && x->body.len <= HEARTBEAT_BODY_MAX;
+    bool is_heartbeat = ascii_has_prefix(x->target, CHECK_PATH) && x->body.len <= HEARTBEAT_BODY_MAX;
     if (x->httpd->is_paused)
         return false;
     if (is_heartbeat)
@@ -452,9 +452,9 @@ static bool may_begin(struct exchange *x)
 static bool reject_early(struct exchange *x)
 {
     if (x->has_duplicate_headers)
-        (void)http_fail(&x->call, 400, "duplicate or conflicting Host, Content-Length or Transfer-Encoding headers");
+        http_fail(&x->call, 400, "duplicate or conflicting Host, Content-Length or Transfer-Encoding headers");
     else if (x->is_too_large)
-        (void)http_fail(&x->call, 413, "the request body exceeds %u bytes", BODY_MAX);
+        http_fail(&x->call, 413, "the request body exceeds %u bytes", BODY_MAX);
     return x->has_duplicate_headers || x->is_too_large;
 }
 

@@ -23,8 +23,7 @@
  * rule can match ",v2,". */
 static void write_tags(struct json *j, const struct instance_spec *d)
 {
-    struct buf tags;
-    buf_init(&tags, 0);
+    struct buf tags = {0};
     for (uint16_t i = 0; i < d->n_tags; i++)
         buf_printf(&tags, "%s%s,", i == 0 ? "," : "", d->more->tags[i]);
     if (d->n_tags > 0)
@@ -286,7 +285,7 @@ static uint64_t version_of(const struct http_call *call, const json_t *names)
     for (size_t i = 0; i < json_array_size(names); i++) {
         const char *name = json_string_value(json_array_get(names, i));
         const struct service *s = find_readable(call, name);
-        version = hash_bytes(name, strlen(name), version);
+        version = hash_text(name, version);
         if (s != NULL)
             version = hash_mix(version ^ s->revision, HASH_C2 ^ s->is_protected);
     }
@@ -323,7 +322,7 @@ enum http_outcome api_endpoints(struct http_call *call)
     call->state = d;
     call->free_state = free_discovery;
     if (d == NULL)
-        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+        return http_fail_nomem(call);
     d->request = json_loadb(call->request->body, call->request->body_len, 0, &e);
     if (d->request == NULL)
         return http_fail(call, 400, "line %d: %s", e.line, e.text);

@@ -230,7 +230,7 @@ enum http_outcome api_events(struct http_call *call)
     http_response_header(call->response, "X-Accel-Buffering", "no");
     struct sse_stream *sse = calloc(1, sizeof(*sse));
     if (sse == NULL)
-        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+        return http_fail_nomem(call);
     uint32_t jitter_ms = rng_below(&call->server->rng, KEEPALIVE_MS / 8); /* spreads out the streams */
     sse->call = call;
     sse->keepalive_ms = KEEPALIVE_MS - jitter_ms;

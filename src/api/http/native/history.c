@@ -2,9 +2,10 @@
  * services that the token may not read. GET /v1/queries: reads the query log, like QUERIES. */
 
 #include "api/http/native/native.h"
+#include "api/render/event_cursor.h"
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "nameserver/querylog/querylog.h"
-#include "api/render/event_cursor.h"
 
 #define COUNT_DEFAULT 100 /* events returned if the request has no ?count */
 
@@ -33,7 +34,7 @@ enum http_outcome api_history(struct http_call *call)
         return HTTP_RESPONDED;
     struct writer w = writer_json(&j);
     event_cursor_init(&events, service, false);
-    (void)event_cursor_seek_latest(&events, &context, count);
+    event_cursor_seek_latest(&events, &context, count);
     writer_open_array(&w, NULL);
     while (event_cursor_next(&events, &context))
         event_cursor_write(&events, &w);
@@ -55,7 +56,7 @@ enum http_outcome api_queries(struct http_call *call)
                                              .now_ms = call->server->time->mono_ms};
     struct json j;
     struct err e;
-    if (top != NULL && top[0] != '\0')
+    if (!cstr_is_empty(top))
         return http_fail(call, 400, "the top parameter takes no value");
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;

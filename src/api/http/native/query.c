@@ -9,13 +9,14 @@
 #include "dns/header.h"
 #include "api/http/native/native.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 
-#include "nameserver/answer/answer.h"
+#include "api/explain/explain.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "dns/message.h"
 #include "dns/wire.h"
-#include "api/explain/explain.h"
+#include "nameserver/answer/answer.h"
 
 struct query {
     struct dns_name name; /* query name, in the client's letter case */
@@ -32,21 +33,20 @@ static bool parse_request(struct http_call *call, struct query *q)
     const char *name = http_param(call, "name");
     const char *type = http_param(call, "type");
     struct err e;
-    if (name == NULL || *name == '\0') {
-        (void)http_fail(call, 400,
-                        "missing name parameter; example: ?name=web.service.local&type=SRV (Consul's prepared queries "
-                        "are not supported)");
+    if (cstr_is_empty(name)) {
+        http_fail(call, 400,
+                  "missing name parameter; example: ?name=web.service.local&type=SRV (Consul's prepared queries "
+                  "are not supported)");
         return false;
     }
     if (dns_name_parse(name, &q->name, &e) != 0) {
-        (void)http_fail(call, 400, "%s", e.text);
+        http_fail(call, 400, "%s", e.text);
         return false;
     }
-    q->type_name = type != NULL && *type != '\0' ? type : "A";
+    q->type_name = !cstr_is_empty(type) ? type : "A";
     q->type = message_type(q->type_name);
     if (q->type == 0) {
-        (void)http_fail(call, 400, "unknown record type \"%.16s\"; common types are A, AAAA, SRV and TXT",
-                        q->type_name);
+        http_fail(call, 400, "unknown record type \"%.16s\"; common types are A, AAAA, SRV and TXT", q->type_name);
         return false;
     }
     return true;
@@ -129,11 +129,11 @@ static bool may_read_word(struct http_call *call, const char *word, size_t len)
     struct dns_name name;
     if (len == 0 || word[len - 1] != '.')
         return true;
-    snprintf(text, sizeof(text), "%.*s", (int)len, word);
+    CSTR_COPY_N(text, word, len);
     if (dns_name_parse(text, &name, NULL) != 0)
         return true;
     dns_name_fold_exact(&name);
-    (void)publish_strip_own_subdomain(call->server->deps->publisher, &name);
+    publish_strip_own_subdomain(call->server->deps->publisher, &name);
     if (publish_lookup(call->server->deps->publisher, &name, &match) != 0)
         return false;
     if (match.owner[0] == '\0' || match.is_static)
@@ -152,7 +152,7 @@ static bool may_read_names(struct http_call *call, const char *text)
         return true;
     while (*text != '\0') {
         size_t len = strcspn(text, spaces);
-        if (strncmp(text, "SOA\t", strlen("SOA\t")) == 0) /* Its mailbox has the form of a service's name. */
+        if (ascii_has_prefix(text, "SOA\t")) /* Its mailbox has the form of a service's name. */
             len = strcspn(text, "\n");
         else if (!may_read_word(call, text, len))
             return false;
@@ -178,12 +178,10 @@ static const char *no_data_note(const uint8_t *response, const char *rcode)
 static enum http_outcome respond(struct http_call *call, const struct query *q, size_t len)
 {
     char rcode[MESSAGE_RCODE_MAX], name[DNS_NAME_TEXT_MAX];
-    struct buf text, reason;
+    struct buf text = {0}, reason = {0};
     struct json j;
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
-    buf_init(&text, 0);
-    buf_init(&reason, 0);
     int rc = message_text(q->packet, len, &text, &reason, rcode);
     if (rc == 0) {
         json_open(&j, NULL, '{');
@@ -197,10 +195,10 @@ static enum http_outcome respond(struct http_call *call, const struct query *q, 
             notes[1] = "The name is in this cluster's own subdomain, so it has the records of this local name.";
         else if (q->flags == 0)
             notes[1] = "DNS queries for this name fail over to other clusters.";
-        (void)explain(call, notes, dns_name_text(q->name.wire, name), &j);
+        explain(call, notes, dns_name_text(q->name.wire, name), &j);
         bool is_explained = call->response != NULL && call->response->status == 200;
         if (is_explained && !may_read_names(call, buf_cstr(&text)))
-            (void)http_fail(call, 403, "Permission denied");
+            http_fail(call, 403, "Permission denied");
     }
     buf_fini(&text);
     buf_fini(&reason);
@@ -217,7 +215,7 @@ enum http_outcome api_query(struct http_call *call)
         return http_fail(call, 503, "this server does not serve DNS");
     struct query *q = malloc(sizeof(*q));
     if (q == NULL)
-        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+        return http_fail_nomem(call);
     call->state = q;
     call->free_state = free;
     if (!parse_request(call, q))

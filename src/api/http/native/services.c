@@ -3,8 +3,9 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
-#include "api/http/native/native.h"
 #include "api/http/consul/consul.h"
+#include "api/http/native/native.h"
+#include "base/text/cstr.h"
 #include "control/notify/notify.h"
 #include "model/registry/override/override.h"
 
@@ -122,7 +123,7 @@ enum http_outcome api_host(struct http_call *call)
     call->free_state = free;
     call->state = malloc(sizeof(struct override_host));
     if (call->state == NULL)
-        return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
+        return http_fail_nomem(call);
     if (override_host_parse(call->args[0], call->state, &e) != 0)
         return http_fail(call, 400, "%s", e.text);
     if (!api_begin(call, &j))
@@ -222,11 +223,11 @@ enum http_outcome api_set_answer(struct http_call *call)
 static bool read_drain(struct http_call *call, bool *is_off)
 {
     const char *drain = http_param(call, "drain");
-    bool is_on = drain != NULL && strcmp(drain, "yes") == 0;
-    *is_off = drain != NULL && strcmp(drain, "no") == 0;
+    bool is_on = cstr_equal(drain, "yes");
+    *is_off = cstr_equal(drain, "no");
     if (is_on || *is_off)
         return true;
-    (void)http_fail(call, 400, "missing or invalid drain parameter: expected drain=yes or drain=no");
+    http_fail(call, 400, "missing or invalid drain parameter: expected drain=yes or drain=no");
     return false;
 }
 

@@ -5,6 +5,7 @@
 
 #include "base/fair.h"
 #include "base/hash.h"
+#include "base/text/cstr.h"
 #include "control/notify/alerts.h"
 
 #define LABELLED_MAX 1000 /* services with their own series */
@@ -66,14 +67,14 @@ static const char *token_of(const struct service *s)
     if (s->n_registered == 0)
         return "";
     const char *token = spec_token(CONTAINER_OF(s->ordered.next, struct instance, link)->spec);
-    return token != NULL ? token : "";
+    return cstr_or_empty(token);
 }
 
 /* Adds a service, which is NULL if it has vanished. */
 static void add_candidate(struct series_candidates *c, const char *name, const struct service *s)
 {
     const char *token = s != NULL ? token_of(s) : "";
-    uint16_t *n_own = &c->n_first[hash_bytes(token, strlen(token), 0) % TOKEN_SLOTS];
+    uint16_t *n_own = &c->n_first[hash_text(token, 0) % TOKEN_SLOTS];
     int64_t n_others = (int64_t)c->first.n - *n_own;
     if (*n_own < fair_half(LABELLED_MAX, n_others)) {
         add_name(&c->first, name);

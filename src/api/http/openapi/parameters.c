@@ -1,9 +1,10 @@
 /* Describes the path and query parameters that the routes name. */
-#include <stdio.h>
 
 #include "api/http/http.h"
 #include "api/http/openapi/schema.h"
 #include "base/array.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 
 /* A parameter has the first row with its name whose path is a prefix of the route's pattern. */
 static const struct parameter {
@@ -70,7 +71,7 @@ static const struct parameter *find_parameter(const struct http_route *r, const 
     static const struct parameter undescribed = {.type = "optional string"}; /* The test rejects its NULL help. */
     for (size_t i = 0; i < ARRAY_LEN(parameters); i++) {
         const struct parameter *p = &parameters[i];
-        if (strcmp(p->name, name) == 0 && strncmp(r->pattern, p->path, strlen(p->path)) == 0)
+        if (strcmp(p->name, name) == 0 && ascii_has_prefix(r->pattern, p->path))
             return p;
     }
     return &undescribed;
@@ -111,7 +112,7 @@ void parameters_write(struct json *j, const struct http_route *r)
     char name[SCHEMA_WORD_SIZE];
     json_open(j, "parameters", '[');
     for (const char *at = http_pattern_arg(r->pattern); at != NULL; at = http_pattern_arg(at)) {
-        snprintf(name, sizeof(name), "%.*s", (int)strcspn(at, "/"), at);
+        CSTR_COPY_UNTIL(name, at, "/");
         write_parameter(j, r, name);
     }
     write_query(j, r, r->query);

@@ -5,9 +5,11 @@
 #include <ctype.h>
 #include <stdio.h>
 
+#include "api/http/consul/filter.h"
 #include "base/err.h"
 #include "base/must.h"
-#include "api/http/consul/filter.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "control/servicefile/field.h"
 #include "model/spec/attribute.h"
 #include "model/spec/check_spec.h"
@@ -24,7 +26,7 @@ static const char *const attribute_help[N_REGISTER_OPTIONS] = {ATTRIBUTE_TABLE(H
 
 static bool take_prefix(const char **text, const char *prefix)
 {
-    if (strncmp(*text, prefix, strlen(prefix)) != 0)
+    if (!ascii_has_prefix(*text, prefix))
         return false;
     *text += strlen(prefix);
     return true;
@@ -41,8 +43,7 @@ bool schema_take_word(const char **list, char word[SCHEMA_WORD_SIZE])
         return false;
     size_t len = strcspn(*list, " ");
     must(len < SCHEMA_WORD_SIZE);
-    memcpy(word, *list, len);
-    word[len] = '\0';
+    cstr_from_bytes(word, *list, len);
     *list += len;
     *list += strspn(*list, " ");
     return true;
@@ -66,7 +67,7 @@ static void format_consul_key(const char *key, char out[SCHEMA_WORD_SIZE])
     must(strlen(key) < SCHEMA_WORD_SIZE);
     while (*key != '\0') {
         size_t len = strcspn(key, "_");
-        snprintf(part, sizeof(part), "%.*s", (int)len, key);
+        CSTR_COPY_N(part, key, len);
         size_t n_capitals = has_word(acronyms, part) ? len : 1;
         for (size_t i = 0; i < n_capitals; i++)
             part[i] = (char)toupper((unsigned char)part[i]);
@@ -156,7 +157,7 @@ static void add_simple_type(struct json *j, const char *type)
 static void add_alternatives(struct json *j, const char *type)
 {
     char first[SCHEMA_WORD_SIZE];
-    (void)schema_take_word(&type, first);
+    schema_take_word(&type, first);
     bool has_or = take_prefix(&type, "or ");
     must(has_or);
     json_open(j, "anyOf", '[');
@@ -336,7 +337,7 @@ static void write_members(struct json *j, const struct api_member *members)
     char name[SCHEMA_WORD_SIZE];
     for (const struct api_member *m = members; m != NULL && m->names != NULL; m++) {
         const char *type = m->type;
-        (void)schema_take_optional(&type);
+        schema_take_optional(&type);
         for (const char *names = m->names; schema_take_word(&names, name);)
             schema_write(j, name, type, m->help);
     }

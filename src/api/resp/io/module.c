@@ -6,9 +6,6 @@
 
 #include "base/log.h"
 #include "base/text/cstr.h"
-#include "platform/net/sockets.h"
-#include "platform/net/tls.h"
-#include "control/notify/io/module.h"
 #include "api/resp/io/server.h"
 #include "control/store/options.h"
 #include "platform/sys/secret.h"
@@ -118,7 +115,7 @@ static void start_flush(void *self, const struct dns_name *domain, const struct 
     struct pending_flush *pending = malloc(sizeof(*pending));
     if (pending == NULL) {
         struct err e;
-        (void)err_set_code(&e, ERR_NOMEM);
+        err_set_code(&e, ERR_NOMEM);
         protocol_server_reply(p->server, request, write_error, &e);
         return;
     }
@@ -167,7 +164,7 @@ static void continue_forget(struct protocol_state *p)
         protocol_server_reply(p->server, f->request, write_count, &is_live);
     } else if (p->deps.time->mono_ms >= f->deadline_ms) {
         struct err e;
-        (void)err_set(&e, ERR_UNAVAILABLE, "etcd did not respond; the request may or may not take effect; retry");
+        err_set(&e, ERR_UNAVAILABLE, "etcd did not respond; the request may or may not take effect; retry");
         protocol_server_reply(p->server, f->request, write_error, &e);
     } else {
         return;

@@ -307,7 +307,6 @@ int protocol_server_new(const struct protocol_module_deps *deps, const struct co
                    &(struct listeners_callbacks){.accepted = on_accepted, .refused = on_refused, .arg = c});
     ev_timer_init(&c->linger, on_linger, 0., 0.);
     resp_request_init(&c->request);
-    buf_init(&c->scratch, 0);
     *out = c;
     return 0;
 }

@@ -53,7 +53,6 @@ struct conn *conn_new(struct protocol_server *server, int fd, uint32_t slot)
     list_init(&c->dirty);
     list_init(&c->watching);
     list_init(&c->closing);
-    buf_init(&c->in, 0);
     buf_init(&c->out, PROTOCOL_REPLY_MAX + CONN_OUTPUT_SOFT);
     reply_fifo_init(&c->pending);
     command_client_init(&c->client, ++server->last_client);

@@ -146,7 +146,7 @@ static void count_auth_failure(struct conn *c)
         return;
     server->next_auth_log_ms = now_ms + AUTH_LOG_MS;
     log_event(LOG_LEVEL_WARN, "auth_failed", "client", conn_peer(c, peer), "count",
-              LOG_NUM((long long)server->counts.auth_failures), NULL);
+              LOG_NUM(server->counts.auth_failures), NULL);
 }
 
 /* Updates the server's list of watchers after a request has started, replaced or ended a watch. */

@@ -22,22 +22,25 @@ static const char *suppression_reason(const struct effect *x, char out[CHECKS_RE
 /* Returns the reason for a state change: a DRAIN command, lease expiry, flap suppression or a check result. */
 static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_MAX])
 {
-    if (x->u.change.instance->drains != 0)
+    const struct instance *i = x->u.change.instance;
+    enum instance_state old_state = x->u.change.old_state;
+    enum instance_state new_state = x->u.change.new_state;
+    if (i->drains != 0)
         return "DRAIN";
-    bool was_in_maintenance = x->u.change.old_state == STATE_MAINTENANCE;
-    bool is_in_maintenance = x->u.change.new_state == STATE_MAINTENANCE;
+    bool was_in_maintenance = old_state == STATE_MAINTENANCE;
+    bool is_in_maintenance = new_state == STATE_MAINTENANCE;
     if (was_in_maintenance != is_in_maintenance)
-        return x->u.change.instance->is_host_drained ? "HOST DRAIN" : "HOST OFF";
-    if (x->u.change.instance->owner != NULL)
+        return i->is_host_drained ? "HOST DRAIN" : "HOST OFF";
+    if (i->owner != NULL)
         return effect_health_reason(x, out);
-    if (x->u.change.new_state == STATE_LOST) {
-        if (instance_is_retained(x->u.change.instance))
+    if (new_state == STATE_LOST) {
+        if (instance_is_retained(i))
             return "lease expired; the instance is retained for protect_time";
         return "lease expired, but the removal could not be written to the store";
     }
-    if (x->u.change.new_state == STATE_HELD && x->u.change.old_state != STATE_LOST)
+    if (new_state == STATE_HELD && old_state != STATE_LOST)
         return suppression_reason(x, out);
-    if (x->u.change.old_state == STATE_DRAINING)
+    if (old_state == STATE_DRAINING)
         return "DRAIN OFF";
     return effect_health_reason(x, out);
 }
@@ -175,7 +178,7 @@ void core_log_change(void *arg, const struct effect *x)
     const struct actor by = actor_or_empty(x->u.change.actor);
     if (has_log_line(x) && !admit_change(s->name, d, &by))
         return;
-    const char *service = x->u.change.service->name, *kind = change_kind_name(x->u.change.kind);
+    const char *kind = change_kind_name(x->u.change.kind);
     char text[ADDRESS_TEXT_MAX];
     switch (x->u.change.kind) {
     case CHANGE_POLICY:
@@ -183,7 +186,7 @@ void core_log_change(void *arg, const struct effect *x)
         break;
     case CHANGE_PROTECTION_STARTED:
     case CHANGE_PROTECTION_ENDED:
-        log_protection(x->u.change.kind, x->u.change.service);
+        log_protection(x->u.change.kind, s);
         break;
     case CHANGE_STATE:
         log_state(x, by);
@@ -193,14 +196,14 @@ void core_log_change(void *arg, const struct effect *x)
         break;
     case CHANGE_REGISTERED:
     case CHANGE_REPLACED:
-        log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "address", spec_address(d, text), "port",
+        log_event(LOG_LEVEL_INFO, kind, "service", s->name, "id", d->id, "address", spec_address(d, text), "port",
                   LOG_NUM(d->port), "state", instance_state_name(x->u.change.new_state), ACTOR_LOG(by), NULL);
         break;
     case CHANGE_DEREGISTERED:
     case CHANGE_EXPIRED:
     case CHANGE_REMOVED:
     case CHANGE_CRASHED:
-        log_event(LOG_LEVEL_INFO, kind, "service", service, "id", d->id, "state",
+        log_event(LOG_LEVEL_INFO, kind, "service", s->name, "id", d->id, "state",
                   instance_state_name(x->u.change.old_state), ACTOR_LOG(by), NULL);
         break;
     case CHANGE_OVERRIDDEN: /* log_override has logged the cause. */

@@ -5,13 +5,11 @@
 
 #include "base/log.h"
 #include "base/text/number.h"
-#include "control/core/core.h"
 #include "platform/etcd/options.h"
 #include "control/health/guard.h"
 #include "control/health/io/prober.h"
 #include "control/health/io/target.h"
 #include "control/health/options.h"
-#include "platform/net/sockets.h"
 #include "platform/sys/random.h"
 
 #define GUARD_TTL_MS  1000
@@ -95,8 +93,8 @@ static void warn_late(struct probes *p, const struct probe_job *job, const struc
     const char *reason = "health checks became due faster than the server could start them";
     if (job->fills_share)
         reason = "a share of [health] max_probes is reached; many health checks may be timing out";
-    log_event(LOG_LEVEL_WARN, "probes_late", "late_ms", LOG_NUM((long long)job->late_ms), "running",
-              LOG_NUM((long long)n->running), "waiting", LOG_NUM((long long)n->waiting), "reason", reason, NULL);
+    log_event(LOG_LEVEL_WARN, "probes_late", "late_ms", LOG_NUM(job->late_ms), "running", LOG_NUM(n->running),
+              "waiting", LOG_NUM(n->waiting), "reason", reason, NULL);
 }
 
 /* Logs warnings if the job fills its share of the concurrent probes or starts late, and once if there are more checks
@@ -112,8 +110,8 @@ static void warn_if_overloaded(struct probes *p, const struct probe_job *job)
     if (n.checks > p->deps.max_idle_connections && !p->has_warned_connections) {
         p->has_warned_connections = true;
         log_event(
-            LOG_LEVEL_WARN, "probe_connection_limit", "checks", LOG_NUM((long long)n.checks), "limit",
-            LOG_NUM((long long)p->deps.max_idle_connections), "reason",
+            LOG_LEVEL_WARN, "probe_connection_limit", "checks", LOG_NUM(n.checks), "limit",
+            LOG_NUM(p->deps.max_idle_connections), "reason",
             "too few file descriptors to keep a connection open for every health check; raise LimitNOFILE or ulimit -n",
             NULL);
     }

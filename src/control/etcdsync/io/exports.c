@@ -25,7 +25,7 @@ struct exports {
 static void on_report(void *arg, const char *reason)
 {
     struct exports *x = arg;
-    CSTR_COPY(x->error, reason != NULL ? reason : "");
+    CSTR_COPY(x->error, cstr_or_empty(reason));
     if (reason != NULL)
         log_event(LOG_LEVEL_WARN, "export_stalled", "reason", reason, "impact", "the operation will be retried", NULL);
     else

@@ -174,8 +174,8 @@ void imports_tick(struct imports *m)
     import_counts(m->import, &counts);
     if (counts.is_complete && !m->is_complete) {
         m->is_complete = true;
-        log_event(LOG_LEVEL_INFO, "imported", "keys", LOG_NUM((long long)counts.keys), "instances",
-                  LOG_NUM((long long)counts.instances), NULL);
+        log_event(LOG_LEVEL_INFO, "imported", "keys", LOG_NUM(counts.keys), "instances", LOG_NUM(counts.instances),
+                  NULL);
     }
     if (m->deps.is_cluster) {
         imports_cluster_tick(m);

@@ -4,7 +4,6 @@
 
 #include "platform/etcd/io/client.h"
 #include "platform/etcd/io/open.h"
-#include "control/notify/io/module.h"
 #include "platform/sys/secret.h"
 
 struct etcdsync {

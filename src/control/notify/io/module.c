@@ -274,8 +274,7 @@ static void update_role(struct alerting *n)
 static void announce(struct alerting *n)
 {
     char key[KV_KEY_MAX];
-    struct buf text;
-    buf_init(&text, 0);
+    struct buf text = {0};
     announcement_write(n->notify, &text);
     n->has_announcement_changed = text.failed;
     if (!text.failed && !senders_is_announced(&n->senders, buf_cstr(&text), text.len)) {

@@ -22,6 +22,7 @@
 
 #include "base/io/clock.h"
 #include "base/must.h"
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "control/notify/io/private.h"
 #include "control/notify/text.h"
@@ -114,8 +115,7 @@ char **notifier_env(const struct notify_message *m)
 {
     struct exec_env e;
     char id[NOTIFY_ID_LEN + 1], summary[NOTIFY_SUMMARY_MAX];
-    struct buf text;
-    buf_init(&text, 0);
+    struct buf text = {0};
     notify_text(m, NOTIFY_LISTED, &text);
     exec_env_init(&e);
     exec_env_put(&e, "ROLLCALL_NOTIFIER", "", m->notifier);
@@ -129,8 +129,8 @@ char **notifier_env(const struct notify_message *m)
         const struct alert_event *event = &m->events[0];
         uint64_t duration_ms;
         exec_env_put(&e, "ROLLCALL_EVENT", "", alert_kind_name(event->kind));
-        exec_env_put(&e, "ROLLCALL_SERVICE", "", event->service != NULL ? event->service : "");
-        exec_env_put(&e, "ROLLCALL_ID", "", event->subject != NULL ? event->subject : "");
+        exec_env_put(&e, "ROLLCALL_SERVICE", "", cstr_or_empty(event->service));
+        exec_env_put(&e, "ROLLCALL_ID", "", cstr_or_empty(event->subject));
         exec_env_put(&e, "ROLLCALL_REASON", "", event->reason);
         if (alert_event_duration(event, &duration_ms))
             exec_env_put_number(&e, "ROLLCALL_DURATION_MS", "", duration_ms);
@@ -163,8 +163,7 @@ static int make_program(struct notifier *n, struct err *e)
 {
     const struct config_notify *c = n->config;
     struct config_script s = {.timeout_ms = PROGRAM_TIMEOUT_MS};
-    struct buf command;
-    buf_init(&command, 0);
+    struct buf command = {0};
     buf_puts(&command, c->command);
     if (is_sendmail(c)) {
         buf_printf(&command, " -i -f %s", n->from);
@@ -286,9 +285,7 @@ void notifier_send(struct notifier *n, const struct notify_message *m, notifier_
     struct delivery *d = m->is_test ? &n->test : &n->regular;
     must(d->done == NULL);
     *d = (struct delivery){.owner = n, .done = done, .arg = arg, .message = m->id, .began_ms = clock_mono_ms()};
-    (void)notify_message_id(m, d->id);
-    buf_init(&d->body, 0);
-    buf_init(&d->transcript, 0);
+    notify_message_id(m, d->id);
     ev_timer_init(&d->done_timer, on_done_timer, 0., 0.);
     int rc = start_delivery(d, m);
     if (rc != 0)
@@ -314,7 +311,7 @@ static void choose_from(struct notifier *n)
     const char *at_domain = NULL;
     if (c->n_to > 0)
         at_domain = strrchr(c->to[0], '@');
-    snprintf(n->from, sizeof(n->from), "rollcall%s", at_domain != NULL ? at_domain : "");
+    snprintf(n->from, sizeof(n->from), "rollcall%s", cstr_or_empty(at_domain));
 }
 
 bool notifier_needs_system_ca(const struct config_notify *c)
@@ -323,7 +320,7 @@ bool notifier_needs_system_ca(const struct config_notify *c)
         return false;
     if (c->type == CONFIG_NOTIFY_MAIL)
         return c->command == NULL; /* A server with implicit TLS needs it even with tls = no. */
-    return c->type == CONFIG_NOTIFY_WEBHOOK && strncmp(c->url, "https:", strlen("https:")) == 0;
+    return c->type == CONFIG_NOTIFY_WEBHOOK && ascii_has_prefix(c->url, "https:");
 }
 
 static bool has_same_recipients(const struct config_notify *a, const struct config_notify *b)

@@ -67,7 +67,7 @@ static void send_command(struct transfer *t, const char *command, const char *ad
     else
         buf_printf(&s->out, "%s\r\n", command);
     if (!s->out.failed)
-        (void)transfer_on_debug(t->easy, CURLINFO_HEADER_OUT, (char *)s->out.data, s->out.len, t);
+        transfer_on_debug(t->easy, CURLINFO_HEADER_OUT, (char *)s->out.data, s->out.len, t);
     send_rest(t);
 }
 
@@ -86,7 +86,7 @@ static void send_message(struct transfer *t)
         buf_putc(&s->out, (char)body->data[i]);
     }
     buf_puts(&s->out, ".\r\n");
-    (void)transfer_on_debug(t->easy, CURLINFO_DATA_OUT, (char *)s->out.data, s->out.len, t);
+    transfer_on_debug(t->easy, CURLINFO_DATA_OUT, (char *)s->out.data, s->out.len, t);
     send_rest(t);
 }
 
@@ -150,7 +150,7 @@ static void process_lines(struct transfer *t)
         size_t len = (size_t)(newline - in->data) + 1;
         char kind = (char)in->data[0];
         bool is_continued = len > strlen("250-") && in->data[strlen("250")] == '-';
-        (void)transfer_on_debug(t->easy, CURLINFO_HEADER_IN, (char *)in->data, len, t);
+        transfer_on_debug(t->easy, CURLINFO_HEADER_IN, (char *)in->data, len, t);
         buf_consume(in, len);
         if (!is_continued)
             handle_reply(t, kind);
@@ -215,7 +215,7 @@ static void end_transaction(struct transfer *t, CURLcode code)
     size_t n;
     smtp_stop(t);
     if (curl_easy_send(t->easy, quit, sizeof(quit) - 1, &n) == CURLE_OK)
-        (void)transfer_on_debug(t->easy, CURLINFO_HEADER_OUT, (char *)(uintptr_t)quit, sizeof(quit) - 1, t);
+        transfer_on_debug(t->easy, CURLINFO_HEADER_OUT, (char *)(uintptr_t)quit, sizeof(quit) - 1, t);
     transfer_end_mail(t, code);
 }
 

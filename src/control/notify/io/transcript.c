@@ -12,6 +12,7 @@
 #include <sys/socket.h>
 
 #include "base/minmax.h"
+#include "base/text/ascii.h"
 #include "control/notify/io/transfer.h"
 
 #define TRANSCRIPT_MAX 16384 /* maximum transcript size, in bytes */
@@ -95,7 +96,7 @@ static void inspect_reply(struct transfer *t, const char *line, size_t len)
     if (!is_error)
         return;
     copy_line(t->error_reply, line, len);
-    if (strncmp(t->last_command, RCPT_PREFIX, strlen(RCPT_PREFIX)) == 0)
+    if (ascii_has_prefix(t->last_command, RCPT_PREFIX))
         record_rejected_recipient(t);
 }
 
@@ -228,8 +229,7 @@ static void redact_string(struct transfer *t, const char *secret)
 /* Encodes the HTTP Basic credentials, which a server may echo. The caller frees the result; NULL if out of memory. */
 static char *basic_credentials(const char *user, const char *password)
 {
-    struct buf plain;
-    buf_init(&plain, 0);
+    struct buf plain = {0};
     buf_printf(&plain, "%s:%s", user, password);
     unsigned char *encoded = NULL;
     if (!plain.failed)

@@ -21,8 +21,9 @@
 #include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
-#include "platform/net/curl_loop.h"
+#include "base/text/cstr.h"
 #include "control/notify/io/transfer.h"
+#include "platform/net/curl_loop.h"
 #include "platform/net/dial.h"
 
 #define TIMEOUT_MS        30000L /* covers a whole webhook request, or SMTP up to authentication */
@@ -42,7 +43,7 @@ static void host_of(const struct config_notify *c, char out[CONFIG_HOST_MAX + 1]
     const char *scheme_end = strstr(at, "://");
     if (scheme_end != NULL)
         at = scheme_end + strlen("://");
-    snprintf(out, CONFIG_HOST_MAX + 1, "%.*s", (int)strcspn(at, "/?#"), at);
+    cstr_copy_until(out, CONFIG_HOST_MAX + 1, at, "/?#");
 }
 
 /* Returns true if the mail server has replied that it requires authentication (RFC 4954 section 6). */
@@ -125,8 +126,7 @@ static void end_failed(struct transfer *t, CURLcode code)
 static void end_delivered(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
-    struct buf accepted;
-    buf_init(&accepted, 0);
+    struct buf accepted = {0};
     for (size_t i = 0; i < c->n_to; i++)
         if (!transfer_is_rejected(t, i))
             buf_printf(&accepted, "%s%s", accepted.len > 0 ? ", " : "", c->to[i]);
@@ -312,7 +312,7 @@ static bool is_loopback(const char *host)
 {
     char name[CONFIG_HOST_MAX + 1];
     uint8_t address[4];
-    snprintf(name, sizeof(name), "%.*s", (int)strcspn(host, ":"), host);
+    CSTR_COPY_UNTIL(name, host, ":");
     if (inet_pton(AF_INET, name, address) == 1)
         return address[0] == IN_LOOPBACKNET;
     return strcmp(name, "localhost") == 0 || ascii_has_prefix(host, "[::1]");
@@ -326,7 +326,7 @@ static bool uses_implicit_tls(const char *server, const char *host)
     if (ascii_has_prefix(server, "smtps://"))
         return true;
     const char *port = strrchr(host, ':');
-    return port != NULL && strcmp(port, SECURE_PORT) == 0;
+    return cstr_equal(port, SECURE_PORT);
 }
 
 /* Sets the libcurl options that connect and log in to the mail server, without sending the mail. For a loopback server,
@@ -384,8 +384,7 @@ static bool add_signature(struct transfer *t, const char *secret)
 /* Adds an Authorization header with a bearer token. Returns false if memory runs out. */
 static bool add_token(struct transfer *t, const char *token)
 {
-    struct buf header;
-    buf_init(&header, 0);
+    struct buf header = {0};
     buf_printf(&header, "Authorization: Bearer %s", token);
     bool is_added = false;
     if (!header.failed)
@@ -399,8 +398,7 @@ static bool add_token(struct transfer *t, const char *token)
 static bool set_url(struct transfer *t)
 {
     const struct config_notify *c = t->delivery->owner->config;
-    struct buf url;
-    buf_init(&url, 0);
+    struct buf url = {0};
     buf_puts(&url, c->url);
     if (c->format == CONFIG_FORMAT_MATRIX) {
         if (c->url[strlen(c->url) - 1] != '/')
@@ -492,10 +490,6 @@ int transfer_start(struct delivery *d)
         return ERR_NOMEM;
     d->transfer = t; /* the delivery frees the transfer, even if this function fails */
     t->delivery = d;
-    buf_init(&t->smtp.out, 0);
-    buf_init(&t->smtp.in, 0);
-    buf_init(&t->rejections, 0);
-    buf_init(&t->response, 0);
     for (int i = 0; i < SOCKETS_MAX; i++)
         t->sockets[i] = -1;
     if (!set_up(t))

@@ -17,7 +17,6 @@
 #include "base/hash.h"
 #include "base/log.h"
 #include "base/text/cstr.h"
-#include "control/core/core.h"
 #include "control/servicefile/io/watch.h"
 #include "control/store/options.h"
 #include "platform/sys/thread.h"
@@ -76,7 +75,7 @@ static void report_file_error(struct services *v, const char *name, const char *
 
 static void log_file(const char *status, const char *name, size_t n)
 {
-    log_event(LOG_LEVEL_INFO, "service_file", "file", name, "status", status, "instances", LOG_NUM((long long)n), NULL);
+    log_event(LOG_LEVEL_INFO, "service_file", "file", name, "status", status, "instances", LOG_NUM(n), NULL);
 }
 
 /* Logs each line of `warnings`, modifying the buffer in the process. */
@@ -124,11 +123,10 @@ static int load_file(struct dir_scan *r, const char *name, const char *text, siz
     struct services *v = r->v;
     bool is_unchanged = static_set_is_unchanged(v->set, name, hash);
     struct service_file content;
-    struct buf warnings;
+    struct buf warnings = {0};
     struct err e;
     if (is_unchanged && !v->is_forced)
         return 0;
-    buf_init(&warnings, 0);
     int rc = parse(v, name, text, len, &content, &warnings, &e);
     if (rc == 0) {
         bool is_new;
@@ -171,7 +169,7 @@ static int on_file(void *arg, const struct services_file *f)
         return rc;
     if (f->text != NULL)
         return load_file(r, name, f->text, f->len, hash_bytes(f->text, f->len, 0));
-    uint64_t hash = hash_bytes(error->text, strlen(error->text), 1); /* hash the error so that a new one is logged */
+    uint64_t hash = hash_text(error->text, 1); /* hash the error so that a new one is logged */
     if (!static_set_is_unchanged(r->v->set, name, hash) || r->v->is_forced)
         report_file_error(r->v, name, error->text);
     return static_set_invalidate(r->v->set, name, hash);
@@ -179,16 +177,11 @@ static int on_file(void *arg, const struct services_file *f)
 
 /* ── directory scan ── */
 
-static int compare_names(const void *a, const void *b)
-{
-    return strcmp(*(const char *const *)a, *(const char *const *)b);
-}
-
 /* Returns whether the scan `arg` has found a file with this name. */
 static bool has_name(void *arg, const char *name)
 {
     const struct dir_scan *r = arg;
-    return r->n_names > 0 && bsearch(&name, r->names, r->n_names, sizeof(*r->names), compare_names) != NULL;
+    return r->n_names > 0 && bsearch(&name, r->names, r->n_names, sizeof(*r->names), cstr_compare_items) != NULL;
 }
 
 static void on_file_removed(void *arg, const char *name)

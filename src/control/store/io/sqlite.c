@@ -362,7 +362,6 @@ static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, s
     queue_init(&s->staged);
     queue_init(&s->pending);
     queue_init(&s->done);
-    buf_init(&s->text, 0);
     init_locks(s);
     s->path = strdup(path);
     int pending_rc = kv_init(&s->kv_pending); /* sqlite_close needs both maps initialized, even if one fails. */

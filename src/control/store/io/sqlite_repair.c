@@ -126,7 +126,7 @@ static bool log_damaged_row(const struct sqlite_row *row, bool is_intact, void *
     if (is_intact)
         return true;
     char key[128];
-    snprintf(key, sizeof(key), "%.*s", (int)row->fields[COLUMN_KEY].len, row->fields[COLUMN_KEY].bytes);
+    CSTR_COPY_N(key, row->fields[COLUMN_KEY].bytes, row->fields[COLUMN_KEY].len);
     log_event(LOG_LEVEL_ERROR, "store_row_damaged", "table", sqlite_table_name(row->table), "key", key, NULL);
     (*n_logged)++;
     return *n_logged < LOGGED_ROWS_MAX;

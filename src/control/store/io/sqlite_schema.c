@@ -2,7 +2,6 @@
 #include "control/store/io/sqlite_schema.h"
 
 #include <errno.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>

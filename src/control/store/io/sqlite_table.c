@@ -131,7 +131,7 @@ void sqlite_row_read(sqlite3_stmt *s, enum sqlite_table table, struct sqlite_row
 uint64_t sqlite_row_checksum(const struct sqlite_row *row)
 {
     const char *name = tables[row->table].name;
-    uint64_t state = hash_bytes(name, strlen(name), SQLITE_SCHEMA_VERSION);
+    uint64_t state = hash_text(name, SQLITE_SCHEMA_VERSION);
     for (int i = 0; i < tables[row->table].width; i++)
         state = sqlite_field_hash(&row->fields[i], state);
     return state;

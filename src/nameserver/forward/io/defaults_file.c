@@ -57,8 +57,7 @@ int defaults_file_read(const char *path, struct defaults_memory *out)
 
 int defaults_file_write(const char *path, const struct defaults_memory *memory)
 {
-    struct buf text;
-    buf_init(&text, 0);
+    struct buf text = {0};
     buf_puts(&text, VERSION_LINE);
     if (memory->is_switched)
         buf_puts(&text, "switched\n");

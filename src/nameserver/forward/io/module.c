@@ -12,7 +12,6 @@
 #include "base/log.h"
 #include "nameserver/forward/options.h"
 #include "platform/net/hostnet/clients.h"
-#include "nameserver/hostnames/io/cares.h"
 #include "platform/sys/random.h"
 
 #define POLL_S 2.0
@@ -213,19 +212,20 @@ static void build_resolver_routes(const struct route_builder *all, const struct 
 {
     struct route_builder builder = {.forwarding = all->forwarding, .options = out};
     memcpy(out, all->options, sizeof(*out));
-    bool has_root = out->table.n_routes > 0 && out->table.routes[0].domain.len == 1;
+    struct forward_route *first = &out->table.routes[0];
+    bool has_root = out->table.n_routes > 0 && first->domain.len == 1;
     if (!has_root && out->table.n_routes == FORWARD_ROUTES_MAX)
         return;
     if (!has_root) { /* Insert an empty default route. */
-        memmove(&out->table.routes[1], &out->table.routes[0], out->table.n_routes * sizeof(out->table.routes[0]));
+        memmove(first + 1, first, out->table.n_routes * sizeof(*first));
         out->table.n_routes++;
-        memset(&out->table.routes[0], 0, sizeof(out->table.routes[0]));
-        out->table.routes[0].domain.len = 1;
+        memset(first, 0, sizeof(*first));
+        first->domain.len = 1;
     }
-    builder.servers = out->table.routes[0].servers & ~all->named;
+    builder.servers = first->servers & ~all->named;
     if (has_only_host_names(root))
         add_file(&builder, SYSTEM_RESOLV_CONF);
-    out->table.routes[0].servers = builder.servers;
+    first->servers = builder.servers;
 }
 
 /* Recomputes the options of the workers and the resolver. Logs unreadable files and other problems. */
@@ -424,7 +424,7 @@ static void on_event(void *self, enum module_event event)
 {
     struct forwarding *f = self;
     if (event == MODULE_ADDRESSES_CHANGED) {
-        (void)upstream_sources_refresh(&f->sources, false);
+        upstream_sources_refresh(&f->sources, false);
         update_workers(f);
     }
 }

@@ -119,14 +119,12 @@ void forwarding_collect(const void *self, struct metric_sink *sink)
             (struct upstream_values){.address = addresses[i], .state = state_of(&h), .health = h};
     }
     const struct config_forward *c = forward_config(f->config);
-    struct buf files;
-    buf_init(&files, 0);
+    struct buf files = {0};
     for (size_t i = 0; i < c->n_upstreams; i++)
         if (c->upstreams[i].file[0] != '\0')
             buf_printf(&files, "%s%s", files.len > 0 ? "," : "", c->upstreams[i].file);
     v.files = buf_cstr(&files);
-    struct buf fallback;
-    buf_init(&fallback, 0);
+    struct buf fallback = {0};
     print_fallback(f, &fallback);
     v.fallback = buf_cstr(&fallback);
     metrics_emit(sink, &forward_metrics, &v);
@@ -139,8 +137,7 @@ void forwarding_collect(const void *self, struct metric_sink *sink)
 /* Logs that all default upstreams fail, with the address and state of each in the bit mask `servers`. */
 static void log_failing(const struct forwarding *f, uint32_t servers)
 {
-    struct buf reason;
-    buf_init(&reason, 0);
+    struct buf reason = {0};
     for (uint32_t rest = servers; rest != 0; rest &= rest - 1) {
         char text[LISTEN_TEXT_MAX];
         size_t i = (size_t)__builtin_ctz(rest);

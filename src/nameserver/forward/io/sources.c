@@ -7,6 +7,7 @@
 
 #include "base/buf.h"
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "nameserver/forward/io/defaults_file.h"
 #include "nameserver/forward/io/reach.h"
 
@@ -119,8 +120,7 @@ const char *upstream_sources_origin(const struct upstream_sources *s)
 
 static void log_choice(const struct upstream_sources *s)
 {
-    struct buf text;
-    buf_init(&text, 0);
+    struct buf text = {0};
     for (size_t i = 0; i < s->choice.upstreams.n; i++) {
         char address[LISTEN_TEXT_MAX];
         buf_printf(&text, "%s%s", i > 0 ? "," : "", upstream_text(&s->choice.upstreams.servers[i], address));
@@ -137,7 +137,7 @@ static void log_choice(const struct upstream_sources *s)
 
 bool upstream_sources_use_records(const struct upstream_sources *s)
 {
-    return s->path != NULL && strcmp(s->path, SYSTEM_RESOLV_CONF) == 0;
+    return cstr_equal(s->path, SYSTEM_RESOLV_CONF);
 }
 
 /* Removes the servers before this one that are closed ports of this host. The C library passes over them at once, so
@@ -222,8 +222,8 @@ void upstream_sources_configure(struct upstream_sources *s, const char *path, co
         load_memory(s, c);
     upstream_file_read(path, &s->file);
     s->n_empty_polls = 0;
-    (void)choose(s);
-    (void)update_search(s);
+    choose(s);
+    update_search(s);
 }
 
 bool upstream_sources_refresh(struct upstream_sources *s, bool is_poll)

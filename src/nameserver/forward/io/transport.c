@@ -79,13 +79,7 @@ static void arm_timer(struct forwarder *f)
     if (next_ms == f->armed_ms)
         return;
     f->armed_ms = next_ms;
-    ev_timer_stop(f->loop, &f->timer);
-    if (next_ms == UINT64_MAX)
-        return;
-    uint64_t now_ms = clock_mono_ms();
-    uint64_t delay_ms = MAX(next_ms, now_ms) - now_ms;
-    ev_now_update(f->loop);
-    timer_restart(f->loop, &f->timer, (double)delay_ms / 1e3);
+    timer_restart_at(f->loop, &f->timer, next_ms);
 }
 
 static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)

@@ -7,7 +7,6 @@
 
 #include "base/log.h"
 #include "base/text/nearest.h"
-#include "nameserver/publish/publish.h"
 
 #define REGIONS_UNKNOWN_MAX 32
 
@@ -112,8 +111,7 @@ static const char *spillover_reason(const struct publish_shares *now, size_t reg
 static void on_spillover(void *self, const struct service *service, size_t region, const struct publish_shares *now)
 {
     struct region_log *s = self;
-    struct buf shares;
-    buf_init(&shares, 0);
+    struct buf shares = {0};
     write_shares(s, region, now, &shares);
     bool begins = publish_has_spillover(service, region);
     log_event(LOG_LEVEL_WARN, begins ? "spillover_started" : "spillover_ended", "service", service->name, "region",

@@ -21,6 +21,7 @@
 #include "base/buf.h"
 #include "base/io/clock.h"
 #include "base/log.h"
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "platform/sys/thread.h"
 
@@ -49,10 +50,7 @@ struct dnstap {
 /* Returns the PATH of "unix:PATH", or NULL if the target is a file. */
 static const char *socket_path(const char *target)
 {
-    static const char prefix[] = "unix:";
-    if (strncmp(target, prefix, strlen(prefix)) != 0)
-        return NULL;
-    return target + strlen(prefix);
+    return ascii_after_prefix(target, "unix:");
 }
 
 /* Returns why the target cannot be used, or NULL if it can. */

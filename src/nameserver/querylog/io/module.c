@@ -7,7 +7,6 @@
 
 #include "nameserver/querylog/io/dnstap.h"
 #include "nameserver/querylog/io/peer.h"
-#include "nameserver/querylog/querylog.h"
 #include "platform/sys/random.h"
 
 #define DRAIN_MS   5

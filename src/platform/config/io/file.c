@@ -11,6 +11,8 @@
 
 #include "base/io/file.h"
 
+#include "base/text/cstr.h"
+
 #define DROP_IN_SUFFIX ".conf"
 #define FILES_MAX      (CONFIG_DROP_INS_MAX + 2) /* with the main file and a user's file */
 
@@ -60,7 +62,7 @@ static void drop_in_directory(const char *path, char out[PATH_MAX])
 static int is_drop_in(const struct dirent *entry)
 {
     const char *suffix = strrchr(entry->d_name, '.');
-    return entry->d_name[0] != '.' && suffix != NULL && strcmp(suffix, DROP_IN_SUFFIX) == 0;
+    return entry->d_name[0] != '.' && cstr_equal(suffix, DROP_IN_SUFFIX);
 }
 
 /* Unlike alphasort(), this order does not depend on the locale. */
@@ -193,7 +195,7 @@ static int files_add_personal(struct files *f, struct err *e)
 static int files_read_client(struct files *f, struct err *e)
 {
     const char *name = getenv("ROLLCALL_CONFIG");
-    if (name != NULL && name[0] != '\0')
+    if (!cstr_is_empty(name))
         return files_add_named(f, name, e);
     int rc = files_add_system(f, e);
     if (rc != 0)

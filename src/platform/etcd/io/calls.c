@@ -12,6 +12,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 
 #define WATCH_TIMEOUT_MS 5000 /* Timeout for etcd to confirm a new watch. */
@@ -164,7 +165,7 @@ static void call_revoke(struct etcd *e, int64_t lease, uint32_t timeout_ms, etcd
 static const char *without_endpoint(const char *reason, const char *endpoint)
 {
     size_t len = strlen(endpoint);
-    if (strncmp(reason, endpoint, len) != 0 || strncmp(reason + len, ": ", strlen(": ")) != 0)
+    if (strncmp(reason, endpoint, len) != 0 || !ascii_has_prefix(reason + len, ": "))
         return reason;
     return reason + len + strlen(": ");
 }

@@ -20,6 +20,7 @@
 #include "base/io/timer.h"
 #include "base/log.h"
 #include "base/minmax.h"
+#include "base/text/ascii.h"
 #include "base/text/host_port.h"
 #include "base/text/number.h"
 
@@ -172,11 +173,11 @@ void etcd_endpoint_failed(struct etcd_endpoint *p, const char *reason)
 /* Advances `*text` past "http://" or "https://", if present. Returns ERR_BADARG if the scheme contradicts `has_tls`. */
 static int skip_scheme(const char **text, bool has_tls, struct err *e)
 {
-    if (strncmp(*text, "https://", strlen("https://")) == 0) {
+    if (ascii_has_prefix(*text, "https://")) {
         if (!has_tls)
             return err_set(e, ERR_BADARG, "endpoint %s: uses https://, but TLS is not configured", *text);
         *text += strlen("https://");
-    } else if (strncmp(*text, "http://", strlen("http://")) == 0) {
+    } else if (ascii_has_prefix(*text, "http://")) {
         if (has_tls)
             return err_set(e, ERR_BADARG, "endpoint %s: uses http://, but TLS is configured", *text);
         *text += strlen("http://");

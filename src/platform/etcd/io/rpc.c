@@ -199,7 +199,7 @@ static void send_rpc(struct etcd_rpc *r, struct etcd_endpoint *p)
     } else {
         request.timeout_ms = 1; /* 0 would mean no timeout. */
     }
-    if (c->token != NULL && c->token[0] != '\0')
+    if (!cstr_is_empty(c->token))
         headers[request.n_headers++] = (struct grpc_header){"token", c->token};
     r->call = grpc_call(p->grpc, &request, &(struct grpc_handler){.arg = r, .message = on_message, .ended = on_ended});
     if (r->call == NULL) /* Out of memory: the call stays in the waiting list. */

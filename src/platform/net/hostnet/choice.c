@@ -192,11 +192,11 @@ static enum hostnet_basis run_steps(struct address_contest *c)
     bool has_uplink = offer_links(c, HOSTNET_UPLINK);
     if (c->best != NULL)
         return HOSTNET_BY_UPLINK;
-    (void)offer_links(c, HOSTNET_LOOPBACK);
+    offer_links(c, HOSTNET_LOOPBACK);
     if (c->best == NULL && !has_uplink) /* as in a system container that has bridged its veth device */
-        (void)offer_links(c, HOSTNET_BRIDGE);
+        offer_links(c, HOSTNET_BRIDGE);
     if (c->best == NULL && !has_uplink) /* as in a rootless container, whose only interface is a TAP device */
-        (void)offer_links(c, HOSTNET_TUNNEL);
+        offer_links(c, HOSTNET_TUNNEL);
     if (c->best != NULL)
         return HOSTNET_BY_FALLBACK;
     if (c->previous->len != 0)
@@ -208,7 +208,7 @@ static enum hostnet_basis run_steps(struct address_contest *c)
 static const struct hostnet_address *doubtful_address(const struct address_contest *c)
 {
     struct address_contest bridges = {.h = c->h, .previous = c->previous};
-    (void)offer_links(&bridges, HOSTNET_BRIDGE);
+    offer_links(&bridges, HOSTNET_BRIDGE);
     return bridges.best;
 }
 

@@ -72,7 +72,7 @@ bool hostnet_ip_is_routable(const struct hostnet_ip *ip)
 char *hostnet_ip_text(const struct hostnet_ip *ip, char out[ADDRESS_TEXT_MAX])
 {
     int family = hostnet_ip_is_v6(ip) ? AF_INET6 : AF_INET;
-    (void)inet_ntop(family, ip->bytes, out, ADDRESS_TEXT_MAX);
+    inet_ntop(family, ip->bytes, out, ADDRESS_TEXT_MAX);
     return out;
 }
 

@@ -83,7 +83,7 @@ static struct netlink_span attribute(struct netlink_span attributes, unsigned ty
 static uint32_t number_of(struct netlink_span value)
 {
     uint32_t number = 0;
-    (void)take_header(&value, &number, sizeof(number));
+    take_header(&value, &number, sizeof(number));
     return number;
 }
 

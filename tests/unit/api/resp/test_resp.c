@@ -271,7 +271,6 @@ static void write_everything(struct resp_writer *w)
     resp_text(w, "");
     resp_text(w, NULL);
     resp_array(w, 2);
-    resp_map(w, 3);
     resp_push(w, 4);
 }
 
@@ -279,10 +278,10 @@ static void replies_in_both_protocols(void **state)
 {
     static const char resp2[] =
         "+OK\r\n-BADARG "
-        "a??b?\xc3\xa4?\r\n:0\r\n:18446744073709551615\r\n$3\r\na\0b\r\n$0\r\n\r\n$-1\r\n*2\r\n*6\r\n*4\r\n";
+        "a??b?\xc3\xa4?\r\n:0\r\n:18446744073709551615\r\n$3\r\na\0b\r\n$0\r\n\r\n$-1\r\n*2\r\n*4\r\n";
     static const char resp3[] =
         "+OK\r\n-BADARG "
-        "a??b?\xc3\xa4?\r\n:0\r\n:18446744073709551615\r\n$3\r\na\0b\r\n$0\r\n\r\n_\r\n*2\r\n%3\r\n>4\r\n";
+        "a??b?\xc3\xa4?\r\n:0\r\n:18446744073709551615\r\n$3\r\na\0b\r\n$0\r\n\r\n_\r\n*2\r\n>4\r\n";
     struct buf out;
 
     buf_init(&out, 0);

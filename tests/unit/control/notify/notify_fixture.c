@@ -6,6 +6,7 @@
 
 #include "base/must.h"
 #include "platform/config/option.h"
+#include "tests/lib/c/config_text.h"
 #include "tests/lib/c/heap.h"
 
 #define STEP_MS   100

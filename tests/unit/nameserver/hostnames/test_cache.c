@@ -75,7 +75,7 @@ static void test_subscribers_share_one_lookup(void **state)
     assert_int_equal(host_cache_next_ms(h), 0);
     struct host *host = expect_due(h, T0, "db.example.com");
     subscribe(h, &late, "db.example.com", T0); /* Subscribe while the lookup is in progress. */
-    assert_false(host_cache_has_result(&late.f));
+    assert_true(late.f.is_waiting);
     assert_int_equal(host_cache_done(h, host, &one_address, T0), HOST_UNCHANGED);
     assert_int_equal(a.n_callbacks + b.n_callbacks + late.n_callbacks, 3);
     assert_int_equal(host_cache_addresses(&a.f)->n_v4, 1);
@@ -96,7 +96,7 @@ static void test_refresh_follows_ttl(void **state)
     host_cache_done(h, expect_due(h, T0 + 30008, "db"), &first, T0 + 30008);
     assert_int_equal(u.n_callbacks, 1); /* Unchanged addresses cause no callback. */
     subscribe(h, &second, "db", T0 + 40000);
-    assert_true(host_cache_has_result(&second.f)); /* A fresh cached result is available immediately. */
+    assert_false(second.f.is_waiting); /* A fresh cached result is available immediately. */
     host_cache_done(h, expect_due(h, T0 + 70000, "db"), &other, T0 + 70000);
     assert_int_equal(u.n_callbacks, 2);
     assert_int_equal(host_cache_due(h, T0 + 70000 + HOST_CACHE_TTL_MIN_MS - 1, none, 1), 0);
@@ -224,7 +224,7 @@ static void test_unsubscribe_in_callback(void **state)
     subscribe(h, &stays, "db", T0);
     host_cache_done(h, expect_due(h, T0, "db"), &first, T0);
     assert_int_equal(leaves.n_callbacks + changes.n_callbacks + returns.n_callbacks + stays.n_callbacks, 4);
-    assert_true(host_cache_has_result(&returns.f));
+    assert_false(returns.f.is_waiting);
     host_cache_unsubscribe(h, &stays.f);
     host_cache_unsubscribe(h, &returns.f);
     host_cache_unsubscribe(h, &returns.f); /* Unsubscribing twice is allowed. */
@@ -235,7 +235,7 @@ static void test_unsubscribe_in_callback(void **state)
     assert_int_equal(n.names, 1);
     subscribe(h, &stays, "db", T0 + 40000);
     /* The entry is stale, and only serves as a fallback if the new lookup fails. */
-    assert_false(host_cache_has_result(&stays.f));
+    assert_true(stays.f.is_waiting);
     host_cache_done(h, expect_due(h, T0 + 40000, "db"), &no_response, T0 + 40000);
     assert_int_equal(host_cache_addresses(&stays.f)->n_v4, 1);
     host_cache_free(h);

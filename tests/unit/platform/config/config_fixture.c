@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "daemon/schema.h"
+#include "tests/lib/c/config_text.h"
 
 static struct config *must_parse(const char *text, const struct config_source *src)
 {

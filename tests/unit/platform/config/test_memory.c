@@ -8,8 +8,9 @@
 #include <cmocka.h>
 #include <string.h>
 
-#include "platform/config/config.h"
 #include "daemon/schema.h"
+#include "platform/config/config.h"
+#include "tests/lib/c/config_text.h"
 #include "tests/lib/c/heap.h"
 
 static const char text[] = "[server]\nuser = a\nid = b\n"

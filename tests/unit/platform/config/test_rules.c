@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "daemon/schema.h"
+#include "tests/lib/c/config_text.h"
 #include "tests/unit/platform/config/config_fixture.h"
 
 static void assert_listen(const char *text, bool is_v6, const char *address, uint16_t port)

@@ -7,10 +7,11 @@
 #include <cmocka.h>
 #include <string.h>
 
-#include "platform/config/option.h"
-#include "platform/config/shared.h"
 #include "daemon/schema.h"
 #include "model/registry/setting/shared_config.h"
+#include "platform/config/option.h"
+#include "platform/config/shared.h"
+#include "tests/lib/c/config_text.h"
 #include "tests/lib/c/heap.h"
 
 static int read_text(const struct config_schema *schema, const char *text, struct ini_file **out, struct err *e)

@@ -9,8 +9,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "platform/config/io/file.h"
 #include "daemon/schema.h"
+#include "platform/config/io/file.h"
+#include "tests/lib/c/config_text.h"
 #include "tests/unit/platform/config/config_fixture.h"
 
 static void assert_id(const char *text, const char *id)
