@@ -6,7 +6,6 @@
 
 #include <string.h>
 
-#include "base/text/cstr.h"
 #include "base/text/number.h"
 
 #define DIGITS_MAX 20 /* Maximum decimal digits of a uint64_t. */
@@ -112,7 +111,8 @@ int fields_parse_short(const struct record_field *rows, size_t n, const char *va
     if (len >= FIELDS_SHORT_MAX)
         return ERR_FORMAT;
     if (len > 0) /* An empty value may be NULL. */
-        cstr_from_bytes(scratch, value, len);
+        memcpy(scratch, value, len);
+    scratch[len] = '\0';
     if (strlen(scratch) != len)
         return ERR_FORMAT;
     return fields_parse(rows, n, scratch, to, &rest, NULL);
