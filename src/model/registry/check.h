@@ -30,8 +30,9 @@ struct probe_result {
     enum check_status status; /* CHECK_NONE if this host lacked the resources to probe, so the health is unknown. */
     enum failure_kind kind;   /* FAILURE_NONE unless the status is CHECK_CRITICAL. */
     enum timeout_phase timeout;
-    const char *summary; /* Such as "HTTP 503, expected 200". Never NULL. */
-    const char *detail;  /* The HTTP body or gRPC message, which only writers of the service may see. May be NULL. */
+    bool is_rate_limited; /* The target has responded with HTTP status 429, whatever the check makes of that. */
+    const char *summary;  /* Such as "HTTP 503, expected 2xx". Never NULL. */
+    const char *detail;   /* The HTTP body or gRPC message, which only writers of the service may see. May be NULL. */
 };
 
 /* What a client or the agent reports for a TTL check. Its holder documents who owns the strings. */

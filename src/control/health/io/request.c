@@ -13,7 +13,7 @@
 #define BASIC                    "Authorization: Basic "
 #define HEADER_MAX               (2 * CHECK_SPEC_TEXT_MAX) /* allows for Base64 */
 #define SECRET_MIN               4 /* Shorter parts of a header value would match ordinary text. */
-#define HTTP_TOO_MANY_REQUESTS   429
+#define REDIRECT_STATUSES        "301,302,303,307,308"
 #define HTTPS_PORT               443
 #define SECRET_SEPARATORS        " \t:;,=&\"{}"
 #define SET(easy, option, value) (curl_easy_setopt(easy, CURLOPT_##option, value) == CURLE_OK)
@@ -109,7 +109,7 @@ void request_fini(struct probe_request *r)
 
 const char *request_location(const struct probe_request *r, CURL *easy, long status)
 {
-    if (r->spec->redirects == 0 || !check_statuses_contain("301,302,303,307,308", (unsigned)status))
+    if (r->spec->redirects == 0 || !check_statuses_contain(REDIRECT_STATUSES, (unsigned)status))
         return NULL;
     struct curl_header *location;
     if (curl_easy_header(easy, "Location", 0, CURLH_HEADER, -1, &location) != CURLHE_OK)
@@ -249,14 +249,20 @@ static void format_excerpt(const struct probe_request *r, char out[CHECK_EXCERPT
     mask(r, value, body_len, out);
 }
 
-/* Returns whether an HTTP status makes the check warning. The `warn` option lists such statuses. Without it, only an
- * unexpected 429 in Consul's mode does. */
+/* Returns whether an HTTP status makes the check warning. The `warn` option lists such statuses. 429 is one too, unless
+ * `expect` decides about it. */
 static bool is_warning_status(const struct check_spec *spec, long status, bool is_expected)
 {
     char statuses[CHECK_SPEC_TEXT_MAX];
-    if (check_option(spec, "warn", statuses) > 0)
-        return check_statuses_contain(statuses, (unsigned)status);
-    return spec->is_consul && status == HTTP_TOO_MANY_REQUESTS && !is_expected;
+    bool has_warn = check_option(spec, "warn", statuses) > 0;
+    if (has_warn && check_statuses_contain(statuses, (unsigned)status))
+        return true;
+    if (status != HTTP_TOO_MANY_REQUESTS || is_expected)
+        return false;
+    if (spec->is_consul)
+        return !has_warn;
+    bool has_expect = check_option(spec, "expect", statuses) > 0;
+    return !has_expect;
 }
 
 /* Returns true if the body contains the check's `match` text, or if the check has none. */
@@ -271,23 +277,38 @@ static bool body_matches(const struct probe_request *r)
     return r->body.len > 0 && memmem(r->body.data, r->body.len, match, match_len) != NULL;
 }
 
+/* Returns how to follow a redirect that the check does not follow, or else "". */
+static const char *redirect_hint(const struct check_spec *spec, long status)
+{
+    if (spec->redirects > 0 || !check_statuses_contain(REDIRECT_STATUSES, (unsigned)status))
+        return "";
+    if (spec->is_consul)
+        return " (remove disable_redirects to follow it)";
+    return " (add redirects=3 to follow it)";
+}
+
 struct probe_result request_verdict(const struct probe_request *r, long status, struct result_texts *texts)
 {
     char expect[CHECK_SPEC_TEXT_MAX];
     if (check_option(r->spec, "expect", expect) == 0)
-        strcpy(expect, r->spec->is_consul ? "2xx" : "200");
+        strcpy(expect, "2xx");
     bool is_expected = check_statuses_contain(expect, (unsigned)status);
     bool is_warning = is_warning_status(r->spec, status, is_expected);
+    struct probe_result result = result_passing(texts->summary);
+    result.is_rate_limited = status == HTTP_TOO_MANY_REQUESTS;
     int len = snprintf(texts->summary, sizeof(texts->summary), "HTTP %d", (int)status);
     if (!is_warning && is_expected && body_matches(r))
-        return result_passing(texts->summary);
+        return result;
     format_excerpt(r, texts->excerpt);
-    if (is_warning)
-        return (struct probe_result){.status = CHECK_WARNING, .summary = texts->summary, .detail = texts->excerpt};
-    snprintf(texts->summary + len, sizeof(texts->summary) - (size_t)len, ", expected %.63s",
-             is_expected ? "a matching body" : expect);
-    struct probe_result result = result_error(texts->summary);
     result.detail = texts->excerpt;
+    if (is_warning) {
+        result.status = CHECK_WARNING;
+        return result;
+    }
+    snprintf(texts->summary + len, sizeof(texts->summary) - (size_t)len, ", expected %.63s%s",
+             is_expected ? "a matching body" : expect, redirect_hint(r->spec, status));
+    result.status = CHECK_CRITICAL;
+    result.kind = FAILURE_ERROR;
     return result;
 }
 

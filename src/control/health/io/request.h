@@ -7,7 +7,8 @@
 
 #include "control/health/io/target.h"
 
-#define REQUEST_BODY_MAX (64 * 1024) /* bytes of a response body after which the transfer is aborted */
+#define HTTP_TOO_MANY_REQUESTS 429
+#define REQUEST_BODY_MAX       (64 * 1024) /* bytes of a response body after which the transfer is aborted */
 
 /* The caller sets `spec` and `target`, and zeroes the rest. */
 struct probe_request {

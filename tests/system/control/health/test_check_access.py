@@ -203,7 +203,7 @@ def test_secrets_and_bodies(server, access, t):
     spec = f"http://u:hunter1@{t.endpoint}/500?pad=9&body=hunter%32 header=X-Key:hunter3 body=hunter4"
     body = "." * 9
     assert probe(s, APP, spec, "CHECK", spec.replace("hunter4", "hunter5") + " interval=1h timeout=20s") == \
-        f"HTTP 500, expected 200: {body}*******"
+        f"HTTP 500, expected 2xx: {body}*******"
     s.wait_log("HTTP 500")
     for token in ADMIN, READER, APP:
         paths = "services/web", "health/service/web", "health/checks/web", "health/state/any", "agent/checks"

@@ -79,8 +79,14 @@ def test_consul_verdicts(s, t):
 
 def test_native_verdicts(s, t):
     for spec, *expected in [
-        ("204", "critical", "HTTP 204, expected 200"),
-        ("429", "critical", "HTTP 429, expected 200"),
+        ("204", "passing", "HTTP 204"),
+        ("204 expect=200", "critical", "HTTP 204, expected 200"),
+        ("429", "warning", "HTTP 429"),
+        ("429 warn=503", "warning", "HTTP 429"),
+        ("429 expect=2xx", "critical", "HTTP 429, expected 2xx"),
+        ("429 expect=2xx warn=429", "warning", "HTTP 429"),
+        ("429 expect=200,429", "passing", "HTTP 429"),
+        ("302?to=/200", "critical", "HTTP 302, expected 2xx (add redirects=3 to follow it)"),
         ("204 expect=200,204", "passing", "HTTP 204"),
         ("404 expect=2xx,4xx", "passing", "HTTP 404"),
         ("503;body=busy warn=5xx", "warning", "HTTP 503: busy"),
@@ -91,7 +97,7 @@ def test_native_verdicts(s, t):
         ("200;body=down match=up", "critical", "HTTP 200, expected a matching body: down"),
         ("302?to=/200&body=up match=up redirects=1", "critical", "HTTP 200, expected a matching body"),
         ("200?fault=endless match=up", "critical", "HTTP 200, expected a matching body: " + "x" * 255),
-        ("500;body=a%00%1b%ff%c2%9b%0a%c3%a9", "critical", "HTTP 500, expected 200: a???? é"),
+        ("500;body=a%00%1b%ff%c2%9b%0a%c3%a9", "critical", "HTTP 500, expected 2xx: a???? é"),
     ]:
         assert native(s, f"http://{t.endpoint}/{spec}") == tuple(expected), spec
 

@@ -75,7 +75,7 @@ def test_fall_failures_and_rise_successes_in_a_row(server, target):
     assert state(s, "web", "a") == "passing" or target.counts[503] > 2
     wait_state(s, "critical")
     assert target.counts[503] >= 3
-    assert check(s, "web", "a") == ("critical", "HTTP 503, expected 200: ok")
+    assert check(s, "web", "a") == ("critical", "HTTP 503, expected 2xx: ok")
     target.counts.clear()
     target.status = 200
     wait_state(s, "passing")

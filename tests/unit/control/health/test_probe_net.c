@@ -87,7 +87,7 @@ static void http_request_matches_documentation(void **state)
 static void http_other_status_is_critical(void **state)
 {
     struct fixture *f = *state;
-    fixture_expect(&f->probes, http("/500"), CHECK_CRITICAL, "HTTP 500, expected 200");
+    fixture_expect(&f->probes, http("/500"), CHECK_CRITICAL, "HTTP 500, expected 2xx");
 }
 
 static void http_expected_status_is_configurable(void **state)
@@ -104,7 +104,7 @@ static void http_expected_status_is_configurable(void **state)
 static void http_redirect_is_not_followed(void **state)
 {
     struct fixture *f = *state;
-    fixture_expect(&f->probes, http("/301"), CHECK_CRITICAL, "HTTP 301, expected 200");
+    fixture_expect(&f->probes, http("/301"), CHECK_CRITICAL, "HTTP 301, expected 2xx (add redirects=3 to follow it)");
     assert_int_equal(http_target_requests(f->target), 1);
 }
 
@@ -147,7 +147,7 @@ static void http_connections_are_reused(void **state)
     struct fixture *f = *state;
     for (int i = 0; i < 5; i++)
         fixture_expect(&f->probes, http(i % 2 ? "/500" : "/ok"), i % 2 ? CHECK_CRITICAL : CHECK_PASSING,
-                       i % 2 ? "HTTP 500, expected 200" : "HTTP 200");
+                       i % 2 ? "HTTP 500, expected 2xx" : "HTTP 200");
     assert_int_equal(http_target_requests(f->target), 5);
     assert_int_equal(http_target_connections(f->target), 1);
 }
