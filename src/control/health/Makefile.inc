@@ -16,6 +16,8 @@ noinst_LIBRARIES += libhealth_io.a
 libhealth_io_a_SOURCES = \
 	src/control/health/io/connect_watch.c \
 	src/control/health/io/connect_watch.h \
+	src/control/health/io/hold.c \
+	src/control/health/io/hold.h \
 	src/control/health/io/idle.c \
 	src/control/health/io/idle.h \
 	src/control/health/io/lookups.h \

@@ -85,9 +85,10 @@ class HttpTarget:
             self.counts[status] = self.counts.get(status, 0) + 1
             self.running -= 1
         handler.send_response(status)
-        handler.send_header("Content-Length", "2")
+        body = b"" if status == 204 else b"ok"
+        handler.send_header("Content-Length", str(len(body)))
         handler.end_headers()
-        handler.wfile.write(b"ok")
+        handler.wfile.write(body)
 
     def close_listener(self):
         self._server.shutdown()

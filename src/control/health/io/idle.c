@@ -55,3 +55,8 @@ void idle_watch(struct idle_connections *c, int fd, uint64_t endpoint)
     struct epoll_event event = {.events = EPOLLRDHUP | EPOLLONESHOT, .data.u64 = endpoint};
     (void)epoll_ctl(c->io.fd, EPOLL_CTL_ADD, fd, &event);
 }
+
+void idle_unwatch(struct idle_connections *c, int fd)
+{
+    (void)epoll_ctl(c->io.fd, EPOLL_CTL_DEL, fd, NULL);
+}

@@ -22,5 +22,6 @@ bool idle_is_full(const struct idle_connections *c, bool has_large_token);
 /* Calls `closed` with `endpoint` when the peer closes or resets the socket. The watch ends when the socket is closed.
  * If this host lacks the resources for it, the next regular probe finds the failure instead. */
 void idle_watch(struct idle_connections *c, int fd, uint64_t endpoint);
+void idle_unwatch(struct idle_connections *c, int fd);
 
 #endif

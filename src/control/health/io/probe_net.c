@@ -4,7 +4,7 @@
  * name, is a CONNECT_ONLY transfer, so all types share one code path and one pool of handles.
  *
  * control/health/io/request.h builds the requests and evaluates the response. Each redirect is a further transfer
- * within the probe's timeout.
+ * within the probe's timeout. A transfer closes its connection, unless control/health/io/hold.h lets it stay open.
  *
  * A failure of the target is critical. A local failure (no file descriptors, ports or memory) yields CHECK_NONE,
  * because it must not take healthy instances out of service. If a reused connection is dead, libcurl retries on a new
@@ -25,6 +25,7 @@
 #include "base/list.h"
 #include "base/text/cstr.h"
 #include "control/health/io/connect_watch.h"
+#include "control/health/io/hold.h"
 #include "control/health/io/idle.h"
 #include "control/health/io/lookups.h"
 #include "control/health/io/request.h"
@@ -34,24 +35,28 @@
 #include "platform/net/tls.h"
 #include "base/minmax.h"
 
-#define SHARDS         64    /* targets are spread over this many libcurl multi handles; see get_or_create_shard */
-#define CACHING_SHARDS 8     /* shards reserved for HTTPS checks and checks that name a host */
-#define SHARD_IDLE_MIN 8     /* minimum capacity of each shard's idle connection cache */
-#define POOL_MAX       128   /* maximum number of spare libcurl handles kept for reuse */
-#define CA_CACHE_S     3600L /* how long libcurl caches the CA certificates */
-#define DNS_CACHE_S    60L   /* how long libcurl caches a resolved host name */
+#define SHARDS          64    /* targets are spread over this many libcurl multi handles; see get_or_create_shard */
+#define CACHING_SHARDS  8     /* shards reserved for HTTPS checks and checks that name a host */
+#define SHARD_IDLE_MIN  8     /* minimum capacity of each shard's idle connection cache */
+#define POOL_MAX        128   /* maximum number of spare libcurl handles kept for reuse */
+#define CA_CACHE_S      3600L /* how long libcurl caches the CA certificates */
+#define TEST_TIMEOUT_MS 10000 /* of a concurrency test, so that a target that was blocked can still send its response */
+#define DNS_CACHE_S     60L   /* how long libcurl caches a resolved host name */
 
 struct probe_transfer {
     struct list link; /* in net->running or net->spare */
     struct probe_net *owner;
     CURL *easy;
     struct curl_loop *loop; /* the shard that runs this transfer */
-    uint64_t probe, endpoint, deadline_ms;
+    uint64_t probe, deadline_ms;
+    struct hold *hold;  /* NULL unless the transfer may reuse a connection and leave one open */
+    long tested_status; /* 0 for a probe. A concurrency test expects this HTTP status, and has no request.spec. */
     struct connect_watch connect;
     int fd;                       /* the socket that this transfer opened last, or -1 */
     struct probe_request request; /* valid while the transfer is running */
     const char *denial;           /* why the guard rejected an address, or NULL */
-    bool must_reconnect;          /* see struct probe_job; applies to the first transfer only */
+    bool must_reconnect;          /* see struct probe_job */
+    bool is_insecure;             /* copied from the check, which a concurrency test may outlive */
     bool has_socket;              /* The guard allowed an address. */
     int open_errno;               /* errno of a failed socket() call, which libcurl does not report */
     char error[CURL_ERROR_SIZE];  /* libcurl's error message */
@@ -61,6 +66,7 @@ struct probe_net {
     struct ev_loop *loop;
     struct curl_loop *shards[SHARDS]; /* each shard is created on first use */
     struct idle_connections *connections;
+    struct holds holds;
     uint64_t seed;
     char *ca_file;
     struct list running, spare; /* transfers */
@@ -113,13 +119,6 @@ static bool is_connect_only(const struct check_spec *spec)
     return spec->type == CHECK_TCP || spec->type == CHECK_TLS;
 }
 
-/* Returns whether each probe must open its own connection: a TCP or TLS check, or one in Consul's mode. Consul
- * reconnects for each probe, and so notices a target that no longer accepts connections. */
-static bool needs_fresh_connection(const struct check_spec *spec)
-{
-    return is_connect_only(spec) || spec->is_consul;
-}
-
 /* Returns the result of a finished transfer. `status` is the HTTP status. */
 static struct probe_result evaluate(const struct probe_transfer *t, CURLcode code, long status,
                                     struct result_texts *texts)
@@ -149,6 +148,10 @@ static void transfer_free(struct probe_transfer *t)
 /* Ends the use of a transfer. It is kept for a later probe, or freed if there are enough spare ones. */
 static void transfer_release(struct probe_net *n, struct probe_transfer *t)
 {
+    if (t->hold != NULL)
+        hold_cancel(t->hold);
+    t->hold = NULL;
+    t->tested_status = 0;
     connect_watch_stop(&t->connect, n->loop);
     request_fini(&t->request);
     list_remove(&t->link);
@@ -174,35 +177,30 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
         t->open_errno = errno;
         return CURL_SOCKET_BAD;
     }
+    if (t->hold != NULL && hold_add_socket(t->hold, t->fd) != 0) {
+        close(t->fd);
+        t->fd = -1;
+        t->open_errno = ENOMEM;
+        return CURL_SOCKET_BAD;
+    }
     t->owner->connections->n++;
-    if (!needs_fresh_connection(t->request.spec)) /* An adaptive check may reuse the connection of any other. */
-        idle_watch(t->owner->connections, t->fd, t->endpoint);
     return t->fd;
 }
 
 /* Called by libcurl to close a socket that open_socket has created and counted. */
 static int close_socket(void *arg, curl_socket_t fd)
 {
-    struct idle_connections *connections = arg;
-    connections->n--;
+    struct probe_net *n = arg;
+    holds_forget_socket(&n->holds, fd);
+    n->connections->n--;
     return close(fd);
 }
 
-/* Returns whether the probe must reconnect but has opened no socket, which means that libcurl has reused a connection.
- * CURLOPT_FRESH_CONNECT would leave the old connection open, and CURLOPT_MAXLIFETIME_CONN would also close those of
- * other targets, which then go unwatched until their next probe. */
-static bool has_old_connection(const struct probe_transfer *t)
-{
-    return t->must_reconnect && !t->has_socket;
-}
-
-/* Called by libcurl once it is connected. Aborts the transfer if the probe must reconnect, or if the guard denies the
- * address. A reused connection may have been opened by a more privileged check, or before a reload. */
+/* Called by libcurl once it is connected. Aborts the transfer if the guard denies the address. A reused connection may
+ * have been opened by a more privileged check, or before a reload. */
 static int before_request(void *arg, char *address, char *local_address, int port, int local_port)
 {
     struct probe_transfer *t = arg;
-    if (has_old_connection(t))
-        return CURL_PREREQFUNC_ABORT; /* libcurl closes the connection, and on_done starts the transfer again. */
     t->denial = target_denial(&t->request.target, address, (uint16_t)port);
     return t->denial == NULL ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
 }
@@ -211,7 +209,7 @@ static int before_request(void *arg, char *address, char *local_address, int por
 static CURLcode on_tls_context(CURL *easy, void *ctx, void *arg)
 {
     const struct probe_transfer *t = arg;
-    tls_accept_old_servers(ctx, t->request.spec->is_insecure);
+    tls_accept_old_servers(ctx, t->is_insecure);
     return CURLE_OK;
 }
 
@@ -232,7 +230,7 @@ static bool set_common(const struct probe_net *n, struct probe_transfer *t)
                   curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, t) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, close_socket) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, n->connections) == CURLE_OK &&
+                  curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, t->owner) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_request) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_PREREQDATA, t) == CURLE_OK &&
                   curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
@@ -301,23 +299,24 @@ static int get_or_create_shard(struct probe_net *n, const struct probe_request *
     return 0;
 }
 
-/* Sets the libcurl options for TLS and for the connection. A fresh connection resumes no TLS session, which would hide
- * an expired certificate. Returns false if out of memory. */
+/* Sets the libcurl options for TLS and for the connection. A TLS check, or one in Consul's mode, resumes no TLS
+ * session, which would hide an expired certificate. Returns false if out of memory. */
 static bool set_connection_options(const struct probe_net *n, struct probe_transfer *t, uint64_t now_ms)
 {
     const struct probe_request *r = &t->request;
     long verifies_peer = !r->spec->is_insecure;
     long verifies_host = verifies_peer ? 2 : 0;
     long connects_only = is_connect_only(r->spec);
-    long is_fresh = needs_fresh_connection(r->spec);
-    long closes = is_fresh || idle_is_full(n->connections, r->target.has_large_token);
+    long resumes_session = !connects_only && !r->spec->is_consul;
+    long is_fresh = t->hold == NULL || t->must_reconnect;
+    long closes = t->hold == NULL || idle_is_full(n->connections, r->target.has_large_token);
     long dns_cache_s = 0;
     if (target_needs_lookup(&r->target, r->host))
         dns_cache_s = DNS_CACHE_S;
     return curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, verifies_peer) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, verifies_host) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_SSL_ENABLE_ALPN, (long)!connects_only) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_SSL_SESSIONID_CACHE, (long)!is_fresh) == CURLE_OK &&
+           curl_easy_setopt(t->easy, CURLOPT_SSL_SESSIONID_CACHE, resumes_session) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_FRESH_CONNECT, is_fresh) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_FORBID_REUSE, closes) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_DNS_CACHE_TIMEOUT, dns_cache_s) == CURLE_OK &&
@@ -330,6 +329,7 @@ static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_
 {
     t->fd = -1;
     t->denial = NULL;
+    t->is_insecure = t->request.spec->is_insecure;
     t->has_socket = false;
     t->connect.is_late = false;
     t->open_errno = 0;
@@ -389,7 +389,7 @@ static void finish(struct probe_net *n, struct probe_transfer *t, CURLcode code,
     n->done(n->arg, probe, &result);
 }
 
-/* Sends the current request again, after a reused or late connection was discarded. Ends the probe instead if its
+/* Sends the current request again, after a late connection was discarded. Ends the probe instead if its
  * deadline has passed or memory runs out. */
 static void restart(struct probe_net *n, struct probe_transfer *t)
 {
@@ -414,7 +414,6 @@ static void on_late_connection(void *arg)
 {
     struct probe_transfer *t = arg;
     curl_loop_remove(t->loop, t->easy);
-    t->must_reconnect = false;
     t->deadline_ms = clock_mono_ms() + t->request.spec->timeout_ms;
     restart(t->owner, t);
 }
@@ -469,26 +468,78 @@ static CURLcode corrected_code(struct probe_transfer *t, CURLcode code, long htt
     return code;
 }
 
-/* Called when libcurl has finished a transfer. Repeats the request if before_request has discarded an old connection.
- * Otherwise it records an abandoned lookup and the probe's cost, and follows a redirect or ends the probe. */
+/* ── held connections ── */
+
+/* Repeats the first request of the probe `t` on a second connection, as the concurrency test for its hold. The test
+ * runs on its own, so it neither delays nor changes the result. It takes over the hold. */
+static void start_test(struct probe_net *n, const struct probe_transfer *t, long http_status)
+{
+    struct probe_transfer *test = transfer_get(n);
+    if (test == NULL) {
+        hold_cancel(t->hold);
+        return;
+    }
+    uint64_t now_ms = clock_mono_ms();
+    list_push(&n->running, &test->link);
+    test->hold = t->hold;
+    test->tested_status = http_status;
+    test->must_reconnect = true;
+    test->deadline_ms = now_ms + TEST_TIMEOUT_MS;
+    test->request = (struct probe_request){.spec = t->request.spec, .target = t->request.target};
+    int rc = request_init(&test->request);
+    if (rc == 0)
+        rc = transfer_start(n, test, now_ms);
+    test->request.spec = NULL;
+    if (rc != 0)
+        transfer_release(n, test);
+}
+
+/* A target that limits the rate gets no further request. One that has no free worker may reject a test with a status
+ * such as 503. */
+static enum hold_outcome outcome_of(const struct probe_transfer *t, CURLcode code, long http_status)
+{
+    if (code == CURLE_COULDNT_CONNECT)
+        return HOLD_REFUSED;
+    bool is_test_rejected = t->tested_status != 0 && http_status != t->tested_status;
+    if (code != CURLE_OK || http_status == 0 || http_status == HTTP_TOO_MANY_REQUESTS || is_test_rejected)
+        return HOLD_FAILED;
+    return HOLD_RESPONDED;
+}
+
+/* Ends the transfer's use of its hold, if it has one, and starts a concurrency test if the hold needs that. */
+static void end_hold(struct probe_net *n, struct probe_transfer *t, CURLcode code, long http_status)
+{
+    if (t->hold == NULL)
+        return;
+    curl_off_t elapsed_us = 0;
+    curl_easy_getinfo(t->easy, CURLINFO_TOTAL_TIME_T, &elapsed_us);
+    if (hold_end(t->hold, outcome_of(t, code, http_status), (uint64_t)elapsed_us / 1000))
+        start_test(n, t, http_status);
+    t->hold = NULL;
+}
+
+/* ── probes ── */
+
+/* Called when libcurl has finished a transfer. For a probe, it records an abandoned lookup and the cost, and follows a
+ * redirect or reports the result. */
 static void on_done(void *arg, CURL *easy, CURLcode code)
 {
     struct probe_net *n = arg;
     struct probe_transfer *t = NULL;
     curl_easy_getinfo(easy, CURLINFO_PRIVATE, &t);
-    bool was_discarded = code == CURLE_ABORTED_BY_CALLBACK && has_old_connection(t);
-    t->must_reconnect = false;
-    if (was_discarded) {
-        restart(n, t);
+    long http_status = 0;
+    curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &http_status);
+    end_hold(n, t, code, http_status);
+    if (t->tested_status != 0) {
+        transfer_release(n, t);
         return;
     }
+
     curl_off_t looked_up_us = 0;
     curl_easy_getinfo(easy, CURLINFO_NAMELOOKUP_TIME_T, &looked_up_us);
     if (code == CURLE_OPERATION_TIMEDOUT && looked_up_us == 0)
         lookups_abandon(n->lookups, t->request.target.client, clock_mono_ms());
 
-    long http_status = 0;
-    curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &http_status);
     code = corrected_code(t, code, http_status);
     report_cost(n, t, code);
     const char *location = NULL;
@@ -510,7 +561,9 @@ int probe_net_start(struct probe_net *n, const struct probe_job *job, const stru
         return err_set(e, ERR_NOMEM, "cannot start the request: out of memory");
     list_push(&n->running, &t->link);
     t->probe = job->probe;
-    t->endpoint = job->endpoint;
+    bool may_hold = job->check_spec->is_adaptive && !is_connect_only(job->check_spec) && job->endpoint != 0;
+    if (may_hold)
+        t->hold = hold_begin(&n->holds, job->endpoint);
     t->must_reconnect = job->must_reconnect;
     t->deadline_ms = now_ms + job->check_spec->timeout_ms;
     t->request = (struct probe_request){.spec = job->check_spec, .target = *target};
@@ -543,7 +596,8 @@ int probe_net_new(const struct prober_options *o, struct probe_net **out)
     n->arg = o->arg;
     if (o->ca_file != NULL)
         n->ca_file = strdup(o->ca_file);
-    if (o->ca_file != NULL && n->ca_file == NULL) {
+    bool lacks_ca_file = o->ca_file != NULL && n->ca_file == NULL;
+    if (lacks_ca_file || holds_init(&n->holds, o->idle) != 0) {
         probe_net_free(n);
         return ERR_NOMEM;
     }
@@ -572,6 +626,7 @@ void probe_net_free(struct probe_net *n)
     free_all(&n->spare);
     for (size_t i = 0; i < SHARDS; i++)
         curl_loop_free(n->shards[i]);
+    holds_fini(&n->holds);
     free(n->ca_file);
     free(n);
 }

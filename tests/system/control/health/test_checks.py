@@ -113,11 +113,12 @@ def test_timeout_is_critical(server, target):
     target.delay.set()
 
 
-def test_connections_are_reused(server, target):
+def test_fixed_timing_holds_no_connection(server, target):
     s = server()
     register(s, target.port, "http:/// interval=100ms")
     wait_until(lambda: target.counts.get(200, 0) >= 10)
-    assert target.connections == 1
+    assert target.connections >= 10
+    wait_until(lambda: not target.sockets)
 
 
 def test_probe_of_another_port_and_host(server, target):

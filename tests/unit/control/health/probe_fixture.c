@@ -13,7 +13,6 @@
 #include "control/health/guard.h"
 
 #define WAIT_TIMEOUT_S 30.0
-#define ENDPOINT       77
 
 static void on_done(void *arg, uint64_t probe, const struct probe_result *result)
 {
@@ -35,7 +34,7 @@ static void on_done(void *arg, uint64_t probe, const struct probe_result *result
 static void on_closed(void *arg, uint64_t endpoint)
 {
     struct probe_fixture *f = arg;
-    assert_int_equal(endpoint, ENDPOINT);
+    assert_int_equal(endpoint, f->last_endpoint);
     f->n_closed++;
 }
 
@@ -83,13 +82,14 @@ uint64_t fixture_start(struct probe_fixture *f, struct check_spec spec)
     if (spec.host == NULL)
         spec.host = "";
     f->specs[probe] = spec;
+    f->last_endpoint = f->spec->port;
     struct probe_job job = {.probe = probe,
                             .check_spec = &f->specs[probe],
                             .spec = f->spec,
                             .service = "web",
                             .id = f->spec->id,
                             .resolved = f->resolved,
-                            .endpoint = ENDPOINT,
+                            .endpoint = f->last_endpoint,
                             .connect_timeout_ms = f->connect_timeout_ms};
     struct err e;
     f->is_starting = true;

@@ -10,7 +10,7 @@ struct probe_fixture {
     struct ev_loop *loop;
     struct prober *prober;
     bool is_starting; /* Set during prober_start(), which must not deliver a result. */
-    uint64_t last_probe;
+    uint64_t last_probe, last_endpoint;
     unsigned n, n_expected; /* Number of results received, and the number that ends the wait. */
     unsigned n_closed, reported_cost;
     uint32_t connect_timeout_ms; /* Copied into each job. */

@@ -52,6 +52,23 @@ static struct check_spec http(const char *path)
     return (struct check_spec){.type = CHECK_HTTP, .host = "", .path = path};
 }
 
+static struct check_spec adaptive(const char *path)
+{
+    struct check_spec s = http(path);
+    s.is_adaptive = true;
+    return s;
+}
+
+/* Runs the first probe of an adaptive check, and waits until the concurrency test has replaced its connection. */
+static void hold_a_connection(struct fixture *f, const struct http_target *target)
+{
+    fixture_expect(&f->probes, adaptive("/ok"), CHECK_PASSING, "HTTP 200");
+    while (http_target_requests(target) < 2)
+        ev_run(f->probes.loop, EVRUN_ONCE);
+    for (int i = 0; i < 10; i++) /* The response is already in the socket's buffer. */
+        ev_run(f->probes.loop, EVRUN_NOWAIT);
+}
+
 static struct check_spec tcp(uint16_t port)
 {
     return (struct check_spec){.type = CHECK_TCP, .host = "", .path = "", .port = port};
@@ -145,11 +162,21 @@ static void http_endless_body_passes_on_status(void **state)
 static void http_connections_are_reused(void **state)
 {
     struct fixture *f = *state;
+    hold_a_connection(f, f->target);
     for (int i = 0; i < 5; i++)
-        fixture_expect(&f->probes, http(i % 2 ? "/500" : "/ok"), i % 2 ? CHECK_CRITICAL : CHECK_PASSING,
+        fixture_expect(&f->probes, adaptive(i % 2 ? "/500" : "/ok"), i % 2 ? CHECK_CRITICAL : CHECK_PASSING,
                        i % 2 ? "HTTP 500, expected 2xx" : "HTTP 200");
-    assert_int_equal(http_target_requests(f->target), 5);
-    assert_int_equal(http_target_connections(f->target), 1);
+    assert_int_equal(http_target_requests(f->target), 2 + 5);
+    assert_int_equal(http_target_connections(f->target), 2);
+}
+
+static void http_with_fixed_timing_holds_no_connection(void **state)
+{
+    struct fixture *f = *state;
+    for (int i = 0; i < 3; i++)
+        fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
+    assert_int_equal(http_target_requests(f->target), 3);
+    assert_int_equal(http_target_connections(f->target), 3);
 }
 
 /* A target always maps to the same libcurl shard, which keeps the connection open. */
@@ -159,13 +186,17 @@ static void http_connections_to_many_targets_are_reused(void **state)
     struct http_target *targets[25];
     for (int i = 0; i < 25; i++)
         targets[i] = http_target_new(f->probes.loop, AF_INET);
-    for (int i = 0; i < 50; i++) {
-        f->probes.spec->port = http_target_port(targets[i % 25]);
-        fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
+    for (int i = 0; i < 25; i++) {
+        f->probes.spec->port = http_target_port(targets[i]);
+        hold_a_connection(f, targets[i]);
     }
     for (int i = 0; i < 25; i++) {
-        assert_int_equal(http_target_requests(targets[i]), 2);
-        assert_int_equal(http_target_connections(targets[i]), 1);
+        f->probes.spec->port = http_target_port(targets[i]);
+        fixture_expect(&f->probes, adaptive("/ok"), CHECK_PASSING, "HTTP 200");
+    }
+    for (int i = 0; i < 25; i++) {
+        assert_int_equal(http_target_requests(targets[i]), 3);
+        assert_int_equal(http_target_connections(targets[i]), 2);
         http_target_free(targets[i]);
     }
 }
@@ -174,9 +205,10 @@ static void http_connections_to_many_targets_are_reused(void **state)
 static void http_closed_connection_is_reopened(void **state)
 {
     struct fixture *f = *state;
+    hold_a_connection(f, f->target);
     for (int i = 0; i < 3; i++)
-        fixture_expect(&f->probes, http("/close"), CHECK_PASSING, "HTTP 200");
-    assert_int_equal(http_target_connections(f->target), 3);
+        fixture_expect(&f->probes, adaptive("/close"), CHECK_PASSING, "HTTP 200");
+    assert_true(http_target_connections(f->target) >= 2 + 2); /* New connections may be tested too. */
 }
 
 static void http_probes_run_concurrently(void **state)
@@ -290,8 +322,8 @@ static void connect_timeout_does_not_limit_the_response(void **state)
 static void closed_connection_is_reported(void **state)
 {
     struct fixture *f = *state;
-    fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
-    fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
+    hold_a_connection(f, f->target);
+    fixture_expect(&f->probes, adaptive("/ok"), CHECK_PASSING, "HTTP 200");
     fixture_expect(&f->probes, tcp(0), CHECK_PASSING, "connected");
     assert_int_equal(f->probes.n_closed, 0);
     assert_int_equal(f->probes.reported_cost, PROBE_COST_CONNECTION);
@@ -548,6 +580,7 @@ int main(void)
         TEST(http_refused_connection_is_critical),
         TEST(http_endless_body_passes_on_status),
         TEST(http_connections_are_reused),
+        TEST(http_with_fixed_timing_holds_no_connection),
         TEST(http_connections_to_many_targets_are_reused),
         TEST(http_closed_connection_is_reopened),
         TEST(http_probes_run_concurrently),
