@@ -79,6 +79,7 @@ static int start_probes(struct server *s, void *self, const struct module_settin
         .sockets = &s->sockets,
         .hostnet = &s->network->current,
         .core = s->core,
+        .nodes = s->node.nodes,
         .max_idle_connections = s->max_idle_probe_connections,
         .next_node_address = s->node.next_node_address,
         .node_arg = s->local_node,

@@ -21,6 +21,8 @@ libhealth_io_a_SOURCES = \
 	src/control/health/io/idle.c \
 	src/control/health/io/idle.h \
 	src/control/health/io/lookups.h \
+	src/control/health/io/probe_exchange.c \
+	src/control/health/io/probe_exchange.h \
 	src/control/health/io/probe_grpc.c \
 	src/control/health/io/probe_grpc.h \
 	src/control/health/io/probe_net.c \
@@ -29,8 +31,6 @@ libhealth_io_a_SOURCES = \
 	src/control/health/io/probe_script.h \
 	src/control/health/io/probe_tcp.c \
 	src/control/health/io/probe_tcp.h \
-	src/control/health/io/probe_udp.c \
-	src/control/health/io/probe_udp.h \
 	src/control/health/io/prober.c \
 	src/control/health/io/prober.h \
 	src/control/health/io/request.c \

@@ -238,7 +238,13 @@ static bool applies_to(const struct field *f, enum check_type type)
 {
     if ((f->check_types & 1U << type) != 0)
         return true;
-    return f->option != NULL && check_type_has_option(type, f->option);
+    if (f->option == NULL)
+        return false;
+    /* Consul ignores the body of a TCP check, and a client of its API must not make the server speak any protocol. */
+    bool is_payload = strcmp(f->option, "body") == 0 || strcmp(f->option, "match") == 0;
+    if (is_payload && (type == CHECK_TCP || type == CHECK_TLS))
+        return false;
+    return check_type_has_option(type, f->option);
 }
 
 /* Writes the part of a URL that follows "://", in the form that a check spec requires: with '/' before a query that has

@@ -37,12 +37,12 @@ static const struct check_type_row {
 } type_rows[] = {
     [CHECK_HTTP] = {"http", "://", "[/path]", PROBED | TCP | HTTP | TLS | PAYLOAD}, /* TLS after a redirect */
     [CHECK_HTTPS] = {"https", "://", "[/path]", PROBED | TCP | HTTP | TLS | PAYLOAD},
-    [CHECK_TCP] = {"tcp", "://", "", PROBED | TCP},
+    [CHECK_TCP] = {"tcp", "://", "", PROBED | TCP | PAYLOAD},
     [CHECK_SCRIPT] = {"script", ":", "", PROBED},
     [CHECK_TTL] = {"ttl", "", "", 0},
     [CHECK_GRPC] = {"grpc", "://", "[/service]", PROBED | TCP | GRPC},
     [CHECK_GRPCS] = {"grpcs", "://", "[/service]", PROBED | TCP | GRPC | TLS},
-    [CHECK_TLS] = {"tls", "://", "", PROBED | TCP | TLS},
+    [CHECK_TLS] = {"tls", "://", "", PROBED | TCP | TLS | PAYLOAD},
     [CHECK_UDP] = {"udp", "://", "", PROBED | PAYLOAD},
 };
 #define N_TYPES ARRAY_LEN(type_rows)
@@ -382,6 +382,8 @@ static int parse_options(const char *word, struct check_spec *s, struct err *e)
         if (!seen[i])
             set_option(s, &option_rows[i], s->is_consul ? option_rows[i].consul_fallback : option_rows[i].fallback);
     s->has_tag = has_option(seen, "tag");
+    bool has_payload = has_option(seen, "body") || has_option(seen, "match");
+    s->has_stream_payload = has_payload && (s->type == CHECK_TCP || s->type == CHECK_TLS);
     choose_timing(s, seen);
     return 0;
 }

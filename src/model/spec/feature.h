@@ -18,6 +18,7 @@
 enum feature {
     FEATURE_REPORT_FAILURE = FEATURE_LEVEL_1_1, /* REPORT takes FAILURE and PUBLIC. */
     FEATURE_HOLDER = FEATURE_LEVEL_1_1,         /* REGISTER, RENEW, DRAIN and DEREGISTER take HOLDER. */
+    FEATURE_STREAM_PAYLOAD = FEATURE_LEVEL_1_1, /* TCP and TLS checks take `body` and `match`. */
 };
 
 #endif

@@ -24,6 +24,7 @@
 #include "base/io/timer.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "platform/net/sockopt.h"
 #include "platform/sys/thread.h"
 
 struct dial_lookup {         /* shared by the event loop and the lookup thread */
@@ -46,7 +47,7 @@ struct dial {
     int os_errno;       /* of the last failed attempt; see dial_done_fn */
     dial_filter_fn *filter;
     const void *filter_arg;
-    bool is_udp;
+    bool is_udp, is_hidden;
     char reason[ERR_TEXT_MAX];
 };
 
@@ -151,6 +152,8 @@ static int start_connect(struct dial *d, const struct addrinfo *a)
         set_error(d, errno, dial_strerror(errno));
         return -1;
     }
+    if (d->is_hidden)
+        hide_connection(fd);
     int rc = connect(fd, a->ai_addr, a->ai_addrlen);
     if (rc != 0 && errno != EINPROGRESS) {
         set_error(d, errno, dial_strerror(errno));
@@ -301,6 +304,11 @@ int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t t
 void dial_use_udp(struct dial *d)
 {
     d->is_udp = true;
+}
+
+void dial_hide(struct dial *d)
+{
+    d->is_hidden = true;
 }
 
 void dial_set_filter(struct dial *d, dial_filter_fn *filter, const void *arg)

@@ -25,6 +25,8 @@ int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t t
                void *arg, struct dial **out) MUST_CHECK;
 /* Makes a dial that was just started open a connected UDP socket instead. */
 void dial_use_udp(struct dial *d);
+/* Makes a dial that was just started apply hide_connection (platform/net/sockopt.h) to its sockets. */
+void dial_hide(struct dial *d);
 /* Returns NULL to allow an address, or else the reason for skipping it. */
 typedef const char *dial_filter_fn(const void *arg, const struct sockaddr *to);
 /* Makes a dial that was just started pass each address to `filter`, if that is not NULL, before it connects. */

@@ -10,5 +10,8 @@
 
 /* Enables TCP_NODELAY, and keepalives that detect a dead peer within two minutes. Harmless on a Unix socket. */
 void tune_connection(int fd);
+/* Prepares a TCP socket that has not connected yet to test a port without the listening program's notice. The last ACK
+ * of the handshake is delayed, and closing the socket at once sends a reset in its place, so accept never returns. */
+void hide_connection(int fd);
 
 #endif

@@ -16,7 +16,7 @@ struct tls_files {    /* paths of PEM files */
     const char *key;  /* private key of that certificate */
     bool is_insecure; /* Do not verify the server's certificate. */
     bool is_probe;    /* For health checks: see tls_accept_old_servers. */
-    bool is_resp;     /* For the rollcall protocol: do not offer HTTP/2 (ALPN "h2"), and read the files only once. */
+    bool is_resp;     /* For the rollcall protocol and raw probes: offer no HTTP/2, and read the files only once. */
 };
 
 struct tls; /* trusted CAs and own certificate, shared by many connections */

@@ -131,12 +131,7 @@ def test_configuring_hosts(terminal, guide):
 def test_databases(terminal, guide):
     add_network(terminal)
     terminal.start_server()
-    guide.run("rollcall register db")
-    terminal.stop_server()
-    terminal.write("/etc/rollcall/rollcalld.conf", guide.take("[script redis-primary]"))
-    terminal.write("/usr/local/bin/redis-is-primary", guide.take("#!/bin/sh"))
-    terminal.start_server()
-    terminal.start(r"while :; do printf '*1\r\n+master\r\n' | nc -l 10.0.0.31 6379; done")
+    terminal.start(r"while :; do echo +PONG role:master | nc -l 10.0.0.31 6379; done")
     terminal.run("rollcall register scheduler 10.0.0.41 80 --id s1 --check 'ttl 10s tag=leader'")
     guide.finish()
     serves(terminal, "primary.cache", "10.0.0.31")

@@ -8,6 +8,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
+import redis
 
 import hosts
 from cli_process import CliProcess
@@ -213,12 +214,16 @@ def test_the_feature_level_rises_with_the_upgrade_of_the_last_old_node(cluster, 
     b.start()
     c.wait_answer("web", [STEADY, CHANGING])
     assert feature_level(a) == 0
+    with_match = ["REGISTER", "cache", STEADY, free_port(), "CHECK", "tcp:// match=+PONG"]
+    with pytest.raises(redis.ResponseError, match="need release 1.1 on all nodes"):
+        a.call(*with_match)
 
     b.use_programs(programs["new"])
     b.replace()
     a.wait_log("event=features_enabled")
     own_level = feature_level(server())
     assert feature_level(a) == feature_level(b) == own_level > 0
+    a.call(*with_match)
     c.wait_answer("web", [STEADY, CHANGING])
 
     late = c.add("late", programs=programs["old"])

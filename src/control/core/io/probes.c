@@ -218,8 +218,8 @@ void probes_run(struct probes *p, const struct probe_job *job)
         on_done(p, job->probe, &(struct probe_result){.status = CHECK_NONE, .summary = e.text});
 }
 
-/* Called for each registration. Returns ERR_BADARG if the guard is certain to deny the target of one of its checks, and
- * 0 otherwise. Host names are judged when they are probed. */
+/* Called for each registration. Returns ERR_BADARG if the guard is certain to deny the target of one of its checks, or
+ * if another node could not parse one, and 0 otherwise. Host names are judged when they are probed. */
 static int verify_targets(void *arg, const struct event *ev, struct err *e)
 {
     struct probes *p = arg;
@@ -230,6 +230,11 @@ static int verify_targets(void *arg, const struct event *ev, struct err *e)
         job.check_spec = &job.spec->more->checks[k];
         if (job.check_spec->type == CHECK_TTL)
             continue;
+        if (job.check_spec->has_stream_payload && !nodes_may_use(p->deps.nodes, FEATURE_STREAM_PAYLOAD))
+            return err_set(e, ERR_BADARG,
+                           "check \"%.100s\": body and match need release 1.1 on all nodes for this type; upgrade or "
+                           "forget the older nodes",
+                           check_label(job.check_spec, label));
         if (refresh_guard(p, NULL) != 0)
             continue; /* The check is judged when it is probed. */
         target_init(&t, &job, &p->guard);

@@ -4,6 +4,7 @@
 
 #include "control/core/core.h"
 #include "control/health/scheduler.h"
+#include "model/registry/store.h"
 #include "platform/net/hostnet/hostnet.h"
 #include "platform/net/sockets.h"
 #include "platform/sys/module.h"
@@ -17,7 +18,8 @@ struct probes_module_deps {
     const struct sockets *sockets;
     const struct hostnet *hostnet;
     struct core *core;
-    size_t max_idle_connections; /* number of connections that may stay open between probes */
+    const struct node_list *nodes; /* NULL on a standalone server */
+    size_t max_idle_connections;   /* number of connections that may stay open between probes */
     /* Returns the next cluster node's address, "" if it is unknown, or NULL past the end. *cursor starts as NULL. The
      * callback is NULL on a standalone server. */
     const char *(*next_node_address)(void *node_arg, const void **cursor);
@@ -25,7 +27,8 @@ struct probes_module_deps {
 };
 
 extern const struct module probes_module;
-/* Creates the prober, and makes the registry reject registrations whose checks have a denied target. */
+/* Creates the prober, and makes the registry reject registrations whose checks have a denied target, or
+ * options that an older node lacks. */
 int probes_module_start(struct probes *p, const struct probes_module_deps *deps, const struct module_settings *settings,
                         struct err *e) MUST_CHECK;
 

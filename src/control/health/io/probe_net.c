@@ -32,6 +32,7 @@
 #include "control/health/io/result.h"
 #include "platform/net/curl_loop.h"
 #include "platform/net/dial_error.h"
+#include "platform/net/sockopt.h"
 #include "platform/net/tls.h"
 #include "base/minmax.h"
 
@@ -56,7 +57,7 @@ struct probe_transfer {
     struct probe_request request; /* valid while the transfer is running */
     const char *denial;           /* why the guard rejected an address, or NULL */
     bool must_reconnect;          /* see struct probe_job */
-    bool is_insecure;             /* copied from the check, which a concurrency test may outlive */
+    bool is_insecure, is_hidden;  /* derived from the check, which a concurrency test may outlive */
     bool has_socket;              /* The guard allowed an address. */
     int open_errno;               /* errno of a failed socket() call, which libcurl does not report */
     char error[CURL_ERROR_SIZE];  /* libcurl's error message */
@@ -183,6 +184,8 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
         t->open_errno = ENOMEM;
         return CURL_SOCKET_BAD;
     }
+    if (t->is_hidden)
+        hide_connection(t->fd);
     t->owner->connections->n++;
     return t->fd;
 }
@@ -330,6 +333,7 @@ static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_
     t->fd = -1;
     t->denial = NULL;
     t->is_insecure = t->request.spec->is_insecure;
+    t->is_hidden = t->request.spec->type == CHECK_TCP;
     t->has_socket = false;
     t->connect.is_late = false;
     t->open_errno = 0;

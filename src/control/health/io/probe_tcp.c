@@ -50,6 +50,7 @@ int probe_tcp_start(struct probe_tcp *t, const struct probe_job *job, const stru
         free(a);
         return err_set(e, rc, "cannot start the probe: %s", err_string(rc));
     }
+    dial_hide(a->dial);
     dial_set_filter(a->dial, target_filter, &a->target);
     list_push(&t->running, &a->link);
     return 0;

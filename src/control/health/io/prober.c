@@ -15,11 +15,11 @@
 #include "base/text/cstr.h"
 #include "control/health/io/idle.h"
 #include "control/health/io/lookups.h"
+#include "control/health/io/probe_exchange.h"
 #include "control/health/io/probe_grpc.h"
 #include "control/health/io/probe_net.h"
 #include "control/health/io/probe_script.h"
 #include "control/health/io/probe_tcp.h"
-#include "control/health/io/probe_udp.h"
 #include "control/health/io/result.h"
 #include "platform/sys/exec_table.h"
 
@@ -36,7 +36,7 @@ struct prober {
     struct probe_net *net;
     struct probe_grpc *grpc;
     struct probe_tcp tcp;
-    struct probe_udp udp;
+    struct probe_exchange *exchange;
     struct idle_connections idle;
     const struct guard *guard;
     struct script_runner *runner;
@@ -106,10 +106,10 @@ int prober_start(struct prober *p, const struct probe_job *job, struct err *e)
     bool needs_lookup = target_needs_lookup(&target, target.host);
     if (needs_lookup && lookups_at_limit(&p->lookups, target.client, clock_mono_ms()))
         return err_set(e, ERR_LIMIT, LOOKUPS_STALLED);
+    if (type == CHECK_UDP || job->check_spec->has_stream_payload)
+        return probe_exchange_start(p->exchange, job, &target, e);
     if (type == CHECK_TCP && !needs_lookup)
         return probe_tcp_start(&p->tcp, job, &target, e);
-    if (type == CHECK_UDP)
-        return probe_udp_start(&p->udp, job, &target, e);
     if (type == CHECK_GRPC || type == CHECK_GRPCS)
         return probe_grpc_start(p->grpc, job, &target, e);
     int rc = probe_net_start(p->net, job, &target, e);
@@ -154,6 +154,8 @@ static int create_probers(struct prober *p, const struct prober_options *o, stru
         rc = probe_net_new(&options, &p->net);
     if (rc == 0)
         rc = probe_grpc_new(&options, &p->grpc);
+    if (rc == 0)
+        rc = probe_exchange_new(&options, &p->exchange);
     if (rc != 0)
         return err_set_code(e, ERR_NOMEM);
     return 0;
@@ -165,10 +167,8 @@ int prober_new(const struct prober_options *o, struct prober **out, struct err *
     if (p == NULL)
         return err_set_code(e, ERR_NOMEM);
     *p = (struct prober){.loop = o->loop, .guard = o->guard, .done = o->done, .arg = o->arg};
-    p->udp = (struct probe_udp){.loop = o->loop, .lookups = &p->lookups, .done = o->done, .arg = o->arg};
     p->tcp = (struct probe_tcp){.loop = o->loop, .done = o->done, .arg = o->arg};
     idle_init(&p->idle, o);
-    list_init(&p->udp.running);
     list_init(&p->tcp.running);
     list_init(&p->results);
     ev_timer_init(&p->result_timer, deliver_results, 0., 0.);
@@ -189,7 +189,7 @@ void prober_free(struct prober *p)
     probe_net_free(p->net);
     probe_grpc_free(p->grpc);
     probe_tcp_fini(&p->tcp);
-    probe_udp_fini(&p->udp);
+    probe_exchange_free(p->exchange);
     idle_fini(&p->idle);
     script_runner_free(p->runner);
     program_table_free(p->scripts);

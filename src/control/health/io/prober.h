@@ -1,10 +1,10 @@
-/* Executes probes: HTTP, HTTPS and TLS through libcurl, TCP, gRPC and UDP through built-in clients, and scripts as
- * child processes.
+/* Executes probes: HTTP, HTTPS and TLS through libcurl; TCP, gRPC and exchanges of bytes through built-in clients; and
+ * scripts as child processes.
  *
  *     health_due ──► prober_start ──► probe_net ──► curl_loop ─┐
  *                          ├────────► probe_grpc ──► grpc ─────┼──► prober_options.done ──► health_done
  *                          ├────────► probe_tcp ──► dial ──────┤
- *                          ├────────► probe_udp ──► dial ──────┤
+ *                          ├────────► probe_exchange ──► dial ─┤
  *                          └────────► script ──► fork, exec ───┘
  *
  * Use only on the event loop's thread. Results are always delivered asynchronously, never from within prober_start. Do
@@ -36,7 +36,7 @@ typedef void probe_cost_fn(void *arg, uint64_t probe, enum probe_cost cost);
 struct prober_options {
     struct ev_loop *loop;
     const struct guard *guard; /* must outlive the prober; the owner keeps it current */
-    /* PEM file of CA certificates for https and grpcs checks, or NULL for the system's trust store. */
+    /* PEM file of CA certificates for checks that use TLS, or NULL for the system's trust store. */
     const char *ca_file;
     const struct config_script *scripts; /* the [script NAME] sections; the prober copies them */
     size_t n_scripts;
@@ -46,7 +46,7 @@ struct prober_options {
     probe_closed_fn *closed;
     probe_cost_fn *cost;
     void *arg;
-    /* Internal: prober_new sets these for probe_net and probe_grpc. */
+    /* Internal: prober_new sets these for the probers of each type. */
     struct lookups *lookups;
     struct idle_connections *idle;
 };

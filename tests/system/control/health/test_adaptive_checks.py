@@ -1,5 +1,6 @@
 """Checks with default timing against real processes. tests/sim/test_failover.c tests the timing rules themselves."""
 
+import select
 import signal
 import socket
 import time
@@ -101,13 +102,21 @@ def test_server_that_has_closed_its_listener_leaves_dns(server):
         wait_until(lambda: not target.sockets, what="the server has closed its connection")
 
 
-def test_tcp_check_holds_no_connection(server):
+@pytest.mark.parametrize("spec, defers_accept", [("tcp://", 0), ("tcp://", 1), ("tcp://localhost", 0)])
+def test_program_does_not_see_a_tcp_check(server, spec, defers_accept):
     s = server()
     with socket.create_server(("127.0.0.1", 0)) as listener:
-        register(s, listener.getsockname()[1], "tcp://")
-        connection, _ = listener.accept()
-        with connection:
-            assert connection.recv(1) == b""
+        listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_DEFER_ACCEPT, defers_accept)
+        register(s, listener.getsockname()[1], spec)
+
+        def probe_is_unseen():
+            if not select.select([listener], [], [], 0.3)[0]:
+                return True
+            listener.accept()[0].close()  # A stall of the server lets the handshake complete.
+            wait_for_a_probe(s)
+            return False
+
+        sometimes(probe_is_unseen, attempts=3)
     wait_until(lambda: not is_served(s))
 
 

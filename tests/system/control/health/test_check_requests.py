@@ -4,6 +4,7 @@ import contextlib
 import itertools
 import json
 import socket
+import ssl
 import subprocess
 
 import pytest
@@ -209,6 +210,51 @@ def test_udp(s):
             assert (datagram, result(s, id)[0]) == (b"\0ping", verdict)
         assert consul(s, UDP=f"127.0.0.1:{port}", Timeout="200ms") == ("passing", "no response")
         assert native(s, f"udp://:{port} match=pong", timeout="200ms") == ("critical", "no response")
+
+
+@pytest.mark.parametrize("target", ["tcp://:{}", "tcp://localhost:{}", "tls://:{} sni=web.test"])
+def test_stream_with_body_and_match(s, certificate, target):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*certificate)
+    match, mismatch = ("passing", "response received"), ("critical", "the response does not match")
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        listener.settimeout(TIMEOUT_S)
+
+        def verdict(options, request, *parts, closes=False, timeout="20s"):
+            id = start_native(s, f"{target.format(listener.getsockname()[1])} {options}", timeout)
+            connection = listener.accept()[0]
+            if target.startswith("tls"):
+                connection = context.wrap_socket(connection, server_side=True)
+            with connection:
+                if request:
+                    assert connection.recv(100) == request
+                for part in parts:
+                    connection.sendall(part)
+                    s.call("PING")  # The server reads this part before the next one.
+                if closes:
+                    connection.shutdown(socket.SHUT_WR)
+                return result(s, id)
+
+        assert verdict(r'body="\x00ping" match="po\x00ng"', b"\0ping", b"\0p", b"o\0", b"ng!") == match
+        assert verdict("match=hello", b"", b"." * (65536 - 5), b"hello") == match
+        assert verdict("match=hello", b"", b"." * (65536 - 4), b"hello") == mismatch
+        assert verdict("match=hello", b"", b"bye", closes=True) == mismatch
+        assert verdict("match=hello", b"", closes=True) == ("critical", "connection closed by peer")
+        assert verdict("match=hello", b"", b"bye", timeout="1s") == mismatch
+        assert verdict("match=hello", b"", timeout="1s") == ("critical", "timeout after 1s")
+        assert verdict("body=ping", b"ping") == ("passing", "connected")
+    assert native(s, f"{target.format(free_port())} match=hello") == ("critical", "connection refused")
+
+
+def test_tls_check_with_match_verifies_the_certificate(s, certificate):
+    with ScriptedTarget(certificate=certificate) as secure:
+        spec = rf'tls://{secure.endpoint} body="GET /200 HTTP/1.0\r\n\r\n" match=" 200 "'
+        assert native(s, f"{spec} sni=other.test") == ("critical", "invalid peer certificate: hostname mismatch")
+        assert native(s, f"{spec} sni=other.test insecure=yes") == ("passing", "response received")
+
+
+def test_consul_tcp_check_ignores_a_body(s, t):
+    assert consul(s, TCP=t.endpoint, Body="ping", Match="pong") == ("passing", "connected")
 
 
 def test_initial_status(server):

@@ -11,6 +11,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
+from http_client import metrics
 from http_target import HttpTarget
 from listing import alerts, check, listed, state
 from waiting import sometimes, wait_until
@@ -71,6 +72,10 @@ class BlockingServer(HTTPServer):
         return longest
 
 
+def has_no_failed_probe(s):
+    return metrics(s)['rollcall_check_results_total{result="critical"}'] == 0
+
+
 @pytest.mark.parametrize("spec", ["http:///health", "http:///health interval=10s", "http:///moved redirects=1"])
 def test_single_threaded_server_is_not_blocked(server, spec):
     s = server()
@@ -79,7 +84,7 @@ def test_single_threaded_server_is_not_blocked(server, spec):
         wait_until(lambda: "/health" in target.paths)
         sometimes(lambda: target.longest_delay(2) < PROMPT_S, attempts=3)
         assert check(s, "web", "a") == ("passing", "HTTP 200")
-        assert s.call("INFO", "health")["probes_critical"] == 0
+        assert has_no_failed_probe(s)
         assert not target.errors
 
 
@@ -92,7 +97,7 @@ def test_several_checks_and_servers_leave_a_worker_free(server):
                 s.call("REGISTER", service, address, target.server_port, "CHECK", "http:///a", "CHECK", "http:///b")
         wait_until(lambda: all(s.query_records(f"{name}.service.local") for s in servers for name in services))
         sometimes(lambda: target.longest_delay(7) < 2 * PROMPT_S, attempts=3)  # This includes a replacement.
-        assert [s.call("INFO", "health")["probes_critical"] for s in servers] == [0, 0]
+        assert all(map(has_no_failed_probe, servers))
         assert not target.errors
 
 
