@@ -36,7 +36,7 @@ struct probe_exchange {
     struct list running;
 };
 
-struct exchange {
+struct exchange_attempt {
     struct list link;
     struct probe_exchange *owner;
     uint64_t probe;
@@ -51,7 +51,7 @@ struct exchange {
     ev_timer timeout;
 };
 
-static void exchange_free(struct exchange *x)
+static void exchange_free(struct exchange_attempt *x)
 {
     ev_timer_stop(x->owner->loop, &x->timeout);
     ev_io_stop(x->owner->loop, &x->io);
@@ -65,7 +65,7 @@ static void exchange_free(struct exchange *x)
 }
 
 /* Reports the probe's result, closes its socket and frees it. */
-static void finish(struct exchange *x, struct probe_result result)
+static void finish(struct exchange_attempt *x, struct probe_result result)
 {
     char summary[CHECK_OUTPUT_MAX];
     target_annotate(&x->target, &result, summary);
@@ -73,7 +73,7 @@ static void finish(struct exchange *x, struct probe_result result)
     exchange_free(x);
 }
 
-static bool has_match(const struct exchange *x)
+static bool has_match(const struct exchange_attempt *x)
 {
     char match[CHECK_SPEC_TEXT_MAX];
     return check_option(x->spec, "match", match) > 0;
@@ -81,7 +81,7 @@ static bool has_match(const struct exchange *x)
 
 /* Returns whether a response contains the check's `match`, or the check has none. The first `searched_len` bytes are
  * known not to contain it. */
-static bool matches(const struct exchange *x, const uint8_t *response, size_t len, size_t searched_len)
+static bool matches(const struct exchange_attempt *x, const uint8_t *response, size_t len, size_t searched_len)
 {
     char match[CHECK_SPEC_TEXT_MAX];
     size_t match_len = check_option(x->spec, "match", match);
@@ -90,7 +90,7 @@ static bool matches(const struct exchange *x, const uint8_t *response, size_t le
 }
 
 /* Makes `callback` the next step, once the socket is ready for `events`. */
-static void wait_for(struct exchange *x, int events, void (*callback)(struct ev_loop *, ev_io *, int))
+static void wait_for(struct exchange_attempt *x, int events, void (*callback)(struct ev_loop *, ev_io *, int))
 {
     ev_io_stop(x->owner->loop, &x->io);
     ev_io_set(&x->io, x->io.fd, events);
@@ -103,7 +103,7 @@ static void wait_for(struct exchange *x, int events, void (*callback)(struct ev_
 /* Ends the probe when a response or an ICMP error arrives. */
 static void on_datagram(struct ev_loop *loop, ev_io *io, int events)
 {
-    struct exchange *x = io->data;
+    struct exchange_attempt *x = io->data;
     uint8_t response[UINT16_MAX];
     ssize_t len = recv(io->fd, response, sizeof(response), 0);
     if (len < 0 && errno == EAGAIN)
@@ -116,7 +116,7 @@ static void on_datagram(struct ev_loop *loop, ev_io *io, int events)
         finish(x, result_error(MISMATCH));
 }
 
-static void send_datagram(struct exchange *x)
+static void send_datagram(struct exchange_attempt *x)
 {
     char body[CHECK_SPEC_TEXT_MAX];
     size_t body_len = check_option(x->spec, "body", body);
@@ -129,7 +129,7 @@ static void send_datagram(struct exchange *x)
 /* ── TCP and TLS ── */
 
 /* Returns the events that a step waits for: what TLS needs, or else `plain_events`. */
-static int stream_events(const struct exchange *x, int plain_events)
+static int stream_events(const struct exchange_attempt *x, int plain_events)
 {
     if (x->tls == NULL)
         return plain_events;
@@ -138,7 +138,7 @@ static int stream_events(const struct exchange *x, int plain_events)
 
 static void on_stream_data(struct ev_loop *loop, ev_io *io, int events)
 {
-    struct exchange *x = io->data;
+    struct exchange_attempt *x = io->data;
     struct buf *response = &x->response;
     uint8_t part[READ_MAX];
     struct err e;
@@ -167,7 +167,7 @@ static void on_stream_data(struct ev_loop *loop, ev_io *io, int events)
  * speaks first, and reading performs the TLS handshake. */
 static void on_stream_ready(struct ev_loop *loop, ev_io *io, int events)
 {
-    struct exchange *x = io->data;
+    struct exchange_attempt *x = io->data;
     char body[CHECK_SPEC_TEXT_MAX];
     struct err e;
     size_t body_len = check_option(x->spec, "body", body);
@@ -190,7 +190,7 @@ static void on_stream_ready(struct ev_loop *loop, ev_io *io, int events)
 }
 
 /* Returns 0, ERR_NOMEM, or ERR_BADARG if the CA file is invalid. */
-static int start_tls(struct exchange *x, struct err *e)
+static int start_tls(struct exchange_attempt *x, struct err *e)
 {
     struct tls **context = &x->owner->tls[x->spec->is_insecure];
     if (*context == NULL) {
@@ -210,7 +210,7 @@ static int start_tls(struct exchange *x, struct err *e)
     return 0;
 }
 
-static void start_stream(struct exchange *x)
+static void start_stream(struct exchange_attempt *x)
 {
     struct err e;
     bool is_tls = x->spec->type == CHECK_TLS;
@@ -228,7 +228,7 @@ static void start_stream(struct exchange *x)
  * not sent yet continues, and the timer repeats. */
 static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
 {
-    struct exchange *x = timer->data;
+    struct exchange_attempt *x = timer->data;
     char text[RESULT_TIMEOUT_MAX];
     bool is_udp = x->spec->type == CHECK_UDP;
     if (x->dial != NULL && dial_is_resolving(x->dial)) {
@@ -252,7 +252,7 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
  * verdict (CHECK_NONE) if this host lacked resources. */
 static void on_dialled(void *arg, int fd, int os_errno, const char *reason)
 {
-    struct exchange *x = arg;
+    struct exchange_attempt *x = arg;
     x->dial = NULL;
     if (fd < 0) {
         if (os_errno == ETIMEDOUT)
@@ -273,7 +273,7 @@ static void on_dialled(void *arg, int fd, int os_errno, const char *reason)
 }
 
 /* Returns the time for the lookup and the connection. The probe's own timer must end a hung lookup, to record it. */
-static uint32_t dial_timeout_ms(const struct exchange *x, const struct probe_job *job)
+static uint32_t dial_timeout_ms(const struct exchange_attempt *x, const struct probe_job *job)
 {
     if (x->spec->type == CHECK_UDP)
         return UINT32_MAX;
@@ -285,10 +285,10 @@ static uint32_t dial_timeout_ms(const struct exchange *x, const struct probe_job
 int probe_exchange_start(struct probe_exchange *p, const struct probe_job *job, const struct probe_target *target,
                          struct err *e)
 {
-    struct exchange *x = malloc(sizeof(*x));
+    struct exchange_attempt *x = malloc(sizeof(*x));
     if (x == NULL)
         return err_set(e, ERR_NOMEM, "cannot start the probe: out of memory");
-    *x = (struct exchange){.owner = p, .probe = job->probe, .spec = job->check_spec, .target = *target};
+    *x = (struct exchange_attempt){.owner = p, .probe = job->probe, .spec = job->check_spec, .target = *target};
     x->timeout_ms = job->check_spec->timeout_ms;
     bool is_udp = x->spec->type == CHECK_UDP;
     const char *host = target_address(target, target->host);
@@ -334,7 +334,7 @@ void probe_exchange_free(struct probe_exchange *p)
 {
     if (p == NULL)
         return;
-    LIST_WHILE_FIRST (struct exchange, first, &p->running, link)
+    LIST_WHILE_FIRST (struct exchange_attempt, first, &p->running, link)
         exchange_free(first);
     tls_free(p->tls[0]);
     tls_free(p->tls[1]);

@@ -1,8 +1,9 @@
 /* Probes that send the check's `body` and look for its `match` in the response: UDP probes, and TCP and TLS probes with
  * one of these options.
  *
- * A UDP probe sends one datagram, by default an empty one, and fails on an ICMP error. Without `match` a timeout passes,
- * as in Consul, because many UDP services never respond. A TCP or TLS probe without `match` passes once it has sent. */
+ * A UDP probe sends one datagram, by default an empty one, and fails on an ICMP error. Without `match` a timeout
+ * passes, as in Consul, because many UDP services never respond. A TCP or TLS probe without `match` passes once it has
+ * sent its body. */
 #ifndef CONTROL_HEALTH_IO_PROBE_EXCHANGE_H
 #define CONTROL_HEALTH_IO_PROBE_EXCHANGE_H
 

@@ -504,8 +504,10 @@ static enum hold_outcome outcome_of(const struct probe_transfer *t, CURLcode cod
 {
     if (code == CURLE_COULDNT_CONNECT)
         return HOLD_REFUSED;
+    if (code != CURLE_OK || http_status == 0)
+        return HOLD_FAILED;
     bool is_test_rejected = t->tested_status != 0 && http_status != t->tested_status;
-    if (code != CURLE_OK || http_status == 0 || http_status == HTTP_TOO_MANY_REQUESTS || is_test_rejected)
+    if (http_status == HTTP_TOO_MANY_REQUESTS || is_test_rejected)
         return HOLD_FAILED;
     return HOLD_RESPONDED;
 }

@@ -211,6 +211,15 @@ static void http_closed_connection_is_reopened(void **state)
     assert_true(http_target_connections(f->target) >= 2 + 2); /* New connections may be tested too. */
 }
 
+/* Each new connection would need a test, which is a further request. */
+static void http_concurrency_tests_are_limited(void **state)
+{
+    struct fixture *f = *state;
+    for (int i = 0; i < 30; i++)
+        fixture_expect(&f->probes, adaptive("/close"), CHECK_PASSING, "HTTP 200");
+    assert_in_range(http_target_requests(f->target), 30, 30 + 3);
+}
+
 static void http_probes_run_concurrently(void **state)
 {
     struct fixture *f = *state;
@@ -243,9 +252,9 @@ static void tcp_connects(void **state)
 {
     struct fixture *f = *state;
     fixture_expect(&f->probes, tcp(0), CHECK_PASSING, "connected");
-    /* The HTTP probe must not reuse the TCP probe's connection. */
+    /* The HTTP probe needs a connection of its own, which is the only one that the target sees. */
     fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
-    assert_int_equal(http_target_connections(f->target), 2);
+    assert_int_equal(http_target_connections(f->target), 1);
     fixture_expect(&f->probes, tcp(closed_port(f)), CHECK_CRITICAL, "connection refused");
 }
 
@@ -583,6 +592,7 @@ int main(void)
         TEST(http_with_fixed_timing_holds_no_connection),
         TEST(http_connections_to_many_targets_are_reused),
         TEST(http_closed_connection_is_reopened),
+        TEST(http_concurrency_tests_are_limited),
         TEST(http_probes_run_concurrently),
         TEST(http_over_ipv6),
         TEST(tcp_connects),
