@@ -12,7 +12,7 @@ packages_core="libcmocka-dev python3 python3-pytest python3-pytest-xdist python3
     python3-aiosmtpd python3-consul python3-jsonschema python3-yaml openapi-specification curl bind9-dnsutils
     knot-dnsutils ldnsutils redis-tools netcat-openbsd ca-certificates openssl mandoc procps iproute2 fstrm-bin"
 # The other tests. Node.js from other repositories includes npm and conflicts with Debian's npm package.
-packages_test="python3-etcd3 valgrind systemd chromium chromium-driver openssh-client postgresql-client
+packages_test="python3-etcd3 python3-gunicorn valgrind systemd chromium chromium-driver openssh-client postgresql-client
     default-jdk-headless musl-tools git jq $(command -v npm >/dev/null || echo nodejs npm)"
 # tests/tree/lint, on Debian 12 only
 packages_lint="clang-format-14 flake8 shellcheck"

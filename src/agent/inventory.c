@@ -147,10 +147,11 @@ void inventory_done(struct inventory *v, uint64_t probe, const struct probe_resu
     const struct check_state *state = &checks_of(v, i)->states[ev.u.probe.check];
     const struct service *service = registry_service(v->registry, ev.service);
     enum check_status old_status = reported_status(state);
+    unsigned old_failing_s = state->failing_s;
     uint64_t old_changes = service->check_changes;
     apply_effects(v, registry_step(v->registry, &ev, now_ms, &v->effects));
     bool has_new_status = state->status != old_status;
-    if (has_new_status || service->check_changes != old_changes)
+    if (has_new_status || state->failing_s != old_failing_s || service->check_changes != old_changes)
         v->has_changed = true;
     if (has_new_status)
         v->options.on_status(i->stated.service, i->registered, local_stated_index(i, ev.u.probe.check), state);
@@ -358,6 +359,14 @@ static void set_report(struct manifest_report *report, enum check_status status,
     xcheck_code(check_output_copy(output, &report->output));
 }
 
+static void describe_failure(struct manifest_report *report, const struct check_state *c, const struct check_spec *spec)
+{
+    bool is_recovering = c->kind == FAILURE_NONE;
+    report->failure = is_recovering ? FAILURE_TIMEOUT : c->kind; /* That kind has the least effect. */
+    report->is_provisional = spec->is_adaptive;
+    report->failing_s = c->failing_s;
+}
+
 static void fill_reports(const struct inventory *v, const struct local_instance *i, struct manifest_item *item)
 {
     const struct instance_checks *checks = checks_of(v, i);
@@ -368,7 +377,7 @@ static void fill_reports(const struct inventory *v, const struct local_instance 
         set_report(report, reported_status(state), state->output);
         report->public_len = state->public_len;
         if (report->status == CHECK_CRITICAL)
-            report->failure = state->kind;
+            describe_failure(report, state, &checks->specs[k]);
         item->awaits_result |= report->status == CHECK_NONE;
     }
     if (i->stated.has_health)

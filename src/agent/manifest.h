@@ -18,6 +18,8 @@ struct manifest_report {
     enum check_status status;  /* CHECK_NONE if there is nothing to report */
     enum failure_kind failure; /* see struct check_report */
     uint16_t public_len;
+    bool is_provisional;
+    uint8_t failing_s;
     char *output; /* owned; may be NULL */
 };
 

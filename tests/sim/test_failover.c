@@ -20,7 +20,7 @@
 #define HTTP         "http://:80/"
 #define TCP          "tcp://:80"
 
-enum fault { NONE, CRASH, HANG, DROP, ERROR_STATUS };
+enum fault { NONE, CRASH, HANG, DROP, ERROR_STATUS, RATE_LIMIT };
 
 struct backend {
     char id[8];
@@ -29,8 +29,12 @@ struct backend {
     uint64_t left_ms, returned_ms; /* when the instance last left DNS and returned, or 0 */
     uint64_t endpoint;
     bool is_connected, closes_idle;
+    uint32_t work_ms, round_trip_ms; /* Each response takes both. */
+    uint32_t idle_timeout_ms;        /* after which it closes a connection, or 0 */
     unsigned n_probes;
     uint64_t probe, result_ms; /* `probe` is 0 unless one is running */
+    uint32_t response_ms;
+    bool has_connected;
     const char *failure;
 };
 
@@ -41,6 +45,7 @@ static struct fixture {
     struct rng rng;
     uint64_t now_ms;
     struct backend backends[BACKENDS_MAX];
+    const char *tag; /* of the instances that are registered next, or NULL */
     unsigned n, loss_percent, n_removals, fewest_served;
     uint64_t tickets[BACKENDS_MAX]; /* uncommitted writes */
     size_t n_tickets;
@@ -111,6 +116,7 @@ static uint64_t transmit(const struct backend *b, uint64_t at_ms, uint64_t rto_m
 static void end_probe(struct backend *b, uint64_t at_ms, const char *failure)
 {
     b->result_ms = at_ms;
+    b->response_ms = (uint32_t)(at_ms - f.now_ms);
     b->failure = failure;
 }
 
@@ -123,6 +129,7 @@ static void start_probe(const struct probe_job *job)
     b->probe = job->probe;
     b->endpoint = job->endpoint;
     b->is_connected = false;
+    b->has_connected = must_connect;
     b->n_probes++;
     if (must_connect)
         at_ms = transmit(b, at_ms, SECOND);
@@ -137,6 +144,7 @@ static void start_probe(const struct probe_job *job)
         if (at_ms > f.now_ms) /* A late connection gets the whole timeout. */
             deadline_ms = at_ms + job->check_spec->timeout_ms;
         at_ms = transmit(b, has_fault(b, HANG, at_ms) ? b->repair_ms + BACKLOG_MS : at_ms, 200);
+        at_ms += b->work_ms + b->round_trip_ms;
         b->is_connected = at_ms < deadline_ms;
         if (!b->is_connected)
             end_probe(b, deadline_ms, "timeout after 2s");
@@ -158,12 +166,16 @@ static void step_backend(struct backend *b)
     struct event ev;
     if (b->probe != 0 && b->result_ms <= f.now_ms) {
         enum check_status status = b->failure != NULL ? CHECK_CRITICAL : CHECK_PASSING;
-        const struct probe_result result = sample_result(status, b->failure);
+        struct probe_result result = sample_result(status, b->failure);
+        result.response_ms = b->response_ms;
+        result.round_trip_ms = b->has_connected ? b->round_trip_ms : 0;
+        result.is_rate_limited = has_fault(b, RATE_LIMIT, f.now_ms);
         assert_true(health_done(f.health, b->probe, &result, f.now_ms, &ev));
         b->probe = 0;
         feed(&ev);
     }
-    if (b->closes_idle || has_fault(b, CRASH, f.now_ms))
+    bool has_idled = b->probe == 0 && b->idle_timeout_ms != 0 && f.now_ms >= b->result_ms + b->idle_timeout_ms;
+    if (b->closes_idle || has_idled || has_fault(b, CRASH, f.now_ms))
         close_connection(b);
 }
 
@@ -197,7 +209,9 @@ static void register_backend(unsigned k, const char *check)
     struct backend *b = &f.backends[k];
     snprintf(b->id, sizeof(b->id), "%u", k % BACKENDS_MAX);
     snprintf(address, sizeof(address), "10.0.0.%u", k % BACKENDS_MAX + 1);
-    const struct spec_input in = {.id = b->id, .address = address, .port = "80", .checks = &check, .n_checks = 1};
+    struct spec_input in = {.id = b->id, .address = address, .port = "80", .checks = &check, .n_checks = 1};
+    in.tags = &f.tag;
+    in.n_tags = f.tag != NULL;
     struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = b->id};
     assert_int_equal(spec_new(&in, &spec_default_limits, &ev.u.reg.spec, NULL), 0);
     feed(&ev);
@@ -245,12 +259,12 @@ static unsigned count_fast_removals(unsigned n_failing, enum fault fault)
     unsigned n_fast = 0;
     for (unsigned k = 0; k < n_failing; k++)
         inject(k, fault, FOREVER);
-    run(35 * SECOND);
+    run(40 * SECOND);
     for (unsigned k = 0; k < n_failing; k++)
         if (time_in_dns_ms(k) <= 6 * SECOND)
             n_fast++;
         else
-            assert_in_range(time_in_dns_ms(k), 27 * SECOND, 32 * SECOND);
+            assert_in_range(time_in_dns_ms(k), 27 * SECOND, (fault == HANG ? 36 : 32) * SECOND);
     return n_fast;
 }
 
@@ -414,6 +428,169 @@ static void established_failure_is_probed_at_the_interval(void **state)
     assert_in_range(f.backends[1].n_probes, 9, 11);
 }
 
+/* ── slow targets ── */
+
+static unsigned n_served(void)
+{
+    return registry_service(f.registry, "web")->n_served;
+}
+
+static unsigned count_probes(unsigned k, uint64_t ms)
+{
+    f.backends[k].n_probes = 0;
+    run(ms);
+    return f.backends[k].n_probes;
+}
+
+/* Adds a backend to the service, with a tag unless that is NULL. */
+static void add_backend(const char *check, const char *tag, uint32_t work_ms)
+{
+    f.tag = tag;
+    f.backends[f.n].work_ms = work_ms;
+    register_backend(f.n++, check);
+}
+
+static void slow_instances_are_served(void **state)
+{
+    for (unsigned seed = 0; seed < RUNS; seed++) {
+        unsigned n = 1 + seed % 4;
+        begin(seed, n, HTTP);
+        for (unsigned k = 0; k < n; k++)
+            f.backends[k].work_ms = 2100 + seed * 130;
+        run(90 * SECOND);
+        assert_true(2 * f.fewest_served >= n);
+        assert_in_range(f.n_removals, 0, n == 1 ? 0 : n);
+        f.n_removals = 0;
+        run(600 * SECOND);
+        assert_int_equal(f.n_removals, 0);
+        assert_int_equal(n_served(), n);
+    }
+}
+
+static void new_slow_instance_is_served_and_stays(void **state)
+{
+    static const char *const checks[] = {HTTP, HTTP " interval=10s", HTTP " interval=1m", HTTP " fall=2"};
+    for (unsigned seed = 0; seed < 8; seed++) {
+        uint32_t work_ms = seed < 4 ? 2500 : 9500;
+        begin(seed, 3, HTTP);
+        add_backend(checks[seed % 4], NULL, work_ms);
+        run(work_ms + 100);
+        assert_int_equal(n_served(), 4);
+        run(600 * SECOND);
+        assert_int_equal(f.n_removals, 0);
+    }
+}
+
+static void varying_queue_does_not_flap(void **state)
+{
+    begin(0, 4, HTTP);
+    for (unsigned k = 0; k < 3600; k++) {
+        f.backends[0].work_ms = rng_below(&f.rng, 4 * SECOND);
+        run(SECOND);
+    }
+    assert_in_range(f.n_removals, 0, 1);
+}
+
+static void slow_instance_that_hangs_leaves(void **state)
+{
+    for (unsigned seed = 0; seed < RUNS; seed++) {
+        begin(seed, 3, HTTP);
+        add_backend(HTTP, NULL, 3 * SECOND);
+        run(60 * SECOND + seed * 200);
+        inject(3, HANG, FOREVER);
+        run(25 * SECOND);
+        assert_in_range(time_in_dns_ms(3), 12 * SECOND, 23100);
+    }
+}
+
+static void pause_changes_no_timing(void **state)
+{
+    for (unsigned seed = 0; seed < RUNS; seed++) {
+        begin(seed, 4, HTTP);
+        inject(0, HANG, 3 * SECOND + seed * 200);
+        run(7 * SECOND + seed * 200);
+        inject(0, HANG, FOREVER);
+        run(6 * SECOND);
+        assert_in_range(time_in_dns_ms(0), 1, 5800);
+    }
+}
+
+static void last_instance_with_a_tag_has_ten_seconds(void **state)
+{
+    static const struct {
+        enum fault fault;
+        uint64_t min_ms, max_ms;
+    } rows[] = {{HANG, 10 * SECOND, 14 * SECOND}, {DROP, 10 * SECOND, 14 * SECOND}, {CRASH, 1, 300}};
+    for (unsigned seed = 0; seed < RUNS; seed++) {
+        begin(seed, 1, HTTP);
+        add_backend(HTTP, "primary", 0);
+        run(3 * SECOND + rng_below(&f.rng, 3 * SECOND));
+        inject(1, HANG, 9500);
+        run(20 * SECOND);
+        assert_int_equal(f.n_removals, 0);
+        inject(1, rows[seed % 3].fault, FOREVER);
+        run(20 * SECOND);
+        assert_in_range(time_in_dns_ms(1), rows[seed % 3].min_ms, rows[seed % 3].max_ms);
+    }
+}
+
+static void only_the_last_instance_with_a_tag_is_waited_for(void **state)
+{
+    for (unsigned seed = 0; seed < RUNS; seed++) {
+        begin(seed, 4, HTTP);
+        add_backend(HTTP, "Replica", 0);
+        add_backend(HTTP, "replica", 0);
+        run(3 * SECOND + rng_below(&f.rng, 3 * SECOND));
+        inject(4, HANG, 8 * SECOND);
+        inject(5, HANG, 8 * SECOND);
+        run(20 * SECOND);
+        assert_int_equal(f.n_removals, 1);
+    }
+}
+
+static void interval_follows_the_work(void **state)
+{
+    static const struct {
+        uint32_t work_ms, round_trip_ms, idle_timeout_ms;
+        unsigned min_probes, max_probes; /* in 10 minutes */
+    } rows[] = {
+        {70, 0, 0, 390, 410}, {0, 300, 0, 390, 410}, {200, 0, 0, 145, 155},  {200, 100, 0, 145, 155},
+        {500, 0, 0, 58, 62},  {3000, 0, 0, 58, 62},  {500, 0, 2000, 58, 78},
+    };
+    for (size_t r = 0; r < sizeof(rows) / sizeof(rows[0]); r++) {
+        begin((unsigned)r, 1, HTTP);
+        f.backends[0].work_ms = rows[r].work_ms;
+        f.backends[0].round_trip_ms = rows[r].round_trip_ms;
+        f.backends[0].idle_timeout_ms = rows[r].idle_timeout_ms;
+        run(30 * SECOND);
+        assert_in_range(count_probes(0, 600 * SECOND), rows[r].min_probes, rows[r].max_probes);
+    }
+}
+
+static void crash_of_a_costly_target_is_noticed_at_once(void **state)
+{
+    begin(0, 1, HTTP);
+    add_backend(HTTP, NULL, 500);
+    run(60 * SECOND);
+    while (f.backends[1].probe != 0)
+        run(TICK_MS);
+    inject(1, CRASH, FOREVER);
+    run(SECOND);
+    assert_in_range(time_in_dns_ms(1), 1, 300);
+}
+
+static void rate_limit_slows_the_probes_for_an_hour(void **state)
+{
+    begin(0, 1, HTTP);
+    f.backends[0].idle_timeout_ms = 5 * SECOND;
+    inject(0, RATE_LIMIT, 2 * SECOND);
+    run(2 * SECOND);
+    for (int window = 0; window < 3; window++)
+        assert_in_range(count_probes(0, 900 * SECOND), 50, 80);
+    run(900 * SECOND);
+    assert_in_range(count_probes(0, 60 * SECOND), 38, 43);
+}
+
 static void explicit_settings_keep_fixed_timing(void **state)
 {
     static const char *const checks[] = {HTTP " interval=10s", HTTP " timeout=2s", HTTP " rise=2", HTTP " fall=3",
@@ -443,6 +620,16 @@ int main(void)
         TEST(last_instance_leaves_once_another_returns),
         TEST(last_instance_leaves_if_another_cluster_takes_over),
         TEST(established_failure_is_probed_at_the_interval),
+        TEST(slow_instances_are_served),
+        TEST(new_slow_instance_is_served_and_stays),
+        TEST(varying_queue_does_not_flap),
+        TEST(slow_instance_that_hangs_leaves),
+        TEST(pause_changes_no_timing),
+        TEST(last_instance_with_a_tag_has_ten_seconds),
+        TEST(only_the_last_instance_with_a_tag_is_waited_for),
+        TEST(interval_follows_the_work),
+        TEST(crash_of_a_costly_target_is_noticed_at_once),
+        TEST(rate_limit_slows_the_probes_for_an_hour),
         TEST(explicit_settings_keep_fixed_timing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -197,7 +197,9 @@ static size_t encode_reports(struct lease_client *c, struct lease *lease, bool o
                                       .note = report->output,
                                       .check = position,
                                       .failure = report->failure,
-                                      .public_len = report->public_len};
+                                      .public_len = report->public_len,
+                                      .is_provisional = report->is_provisional,
+                                      .failing_s = report->failing_s};
         if (!client_may_use(&c->client, FEATURE_REPORT_FAILURE))
             check_report_downgrade(&stated);
         struct report_command command;
@@ -216,6 +218,7 @@ static uint64_t hash_reports(const struct manifest_item *item)
     for (size_t k = 0; k < item->spec->n_checks; k++) {
         const char *output = cstr_or_empty(item->reports[k].output);
         hash = hash_text(output, hash + item->reports[k].status);
+        hash += item->reports[k].failing_s;
     }
     return hash;
 }

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/duration.h"
+#include "base/minmax.h"
 #include "base/text/nearest.h"
 #include "api/resp/command_private.h"
 #include "api/resp/listing.h"
@@ -377,13 +378,21 @@ static enum command_outcome read_report_option(struct command_call *call, size_t
             return command_bad_arg(call, k + 1, "ERROR, REFUSED or TIMEOUT");
         if (report->status != CHECK_CRITICAL)
             return command_fail(call, ERR_BADARG, "FAILURE needs the status CRITICAL");
+    } else if (command_is(keyword, "FAILING") && !report->is_provisional) {
+        uint64_t seconds;
+        if (!command_parse_number(value, &seconds))
+            return command_bad_arg(call, k + 1, "a number of seconds");
+        if (report->status != CHECK_CRITICAL)
+            return command_fail(call, ERR_BADARG, "FAILING needs the status CRITICAL");
+        report->is_provisional = true;
+        report->failing_s = (uint8_t)MIN(seconds, FAILING_MAX_S);
     } else if (command_is(keyword, "PUBLIC") && report->public_len == 0) {
         uint64_t len;
         if (!command_parse_number(value, &len) || len == 0 || len >= CHECK_OUTPUT_MAX)
             return command_bad_arg(call, k + 1, "a number from 1 to 511");
         report->public_len = (uint16_t)len;
     } else {
-        return command_bad_arg(call, k, "CHECK, FAILURE or PUBLIC, each at most once");
+        return command_bad_arg(call, k, "CHECK, FAILURE, FAILING or PUBLIC, each at most once");
     }
     return COMMAND_EVENT;
 }

@@ -48,7 +48,7 @@ struct confirmation {
     struct event result; /* The owner's failure. Its strings are those below. */
     uint64_t serial;     /* Distinguishes it from earlier confirmations of the same check. */
     uint64_t due_ms;     /* When the stage ends. */
-    uint32_t timeout_ms; /* Of the check. */
+    uint32_t timeout_ms; /* Of the peers' probes. */
     unsigned n_awaited;  /* Verdicts that are outstanding. */
     bool may_move;       /* A peer that reaches the instance may take it over. */
     bool is_suspect;     /* A peer's success would show a fault of this node, rather than a recovery. */
@@ -183,7 +183,7 @@ static void queue_confirmation(struct confirmer *c, struct instance *i, const st
     c->serial++;
     x->serial = c->serial;
     x->is_early = is_early;
-    x->timeout_ms = i->checks->specs[ev->u.probe.check].timeout_ms;
+    x->timeout_ms = instance_retry_timeout_ms(i, &i->checks->specs[ev->u.probe.check]);
     /* A target that responds with a failure often recovers before the peers probe it, for example while it starts. */
     x->is_suspect = state->is_refuted || failure->kind == FAILURE_TIMEOUT;
     x->may_move = x->is_suspect && may_move(c, i);
@@ -278,7 +278,7 @@ static bool intercept(void *arg, const struct event *ev)
 
     const struct check_result result = instance_probe_result(i, ev);
     if (!is_deciding(c, i, ev->u.probe.check, &result)) {
-        bool decides_soon = spec->is_adaptive && result.may_fail_fast;
+        bool decides_soon = spec->is_adaptive && result.patience_ms < CHECK_PATIENCE_MS;
         if (x == NULL && decides_soon && has_node(c, node_is_witness)) /* Ask early, but let this result through. */
             queue_confirmation(c, i, ev, check_fingerprint, true);
         return false;
@@ -511,6 +511,7 @@ static bool start_peer_probe(struct confirmer *c, const struct node *from, const
         fair_finish(&c->peer_slots, share);
         return false;
     }
+    copy->timeout_ms = instance_retry_timeout_ms(i, spec);
     size_t slot = 0;
     while (c->probes[slot].from != NULL) /* take_slot guarantees a free one. */
         slot++;

@@ -27,10 +27,11 @@
 
 #include "base/fair.h"
 #include "base/hash.h"
+#include "base/minmax.h"
 #include "base/must.h"
 #include "base/wheel.h"
 #include "control/health/group.h"
-#include "base/minmax.h"
+#include "control/health/responses.h"
 
 #define RETRY_MS      100
 #define PACE_GAP_US   500  /* spacing of probes that become due together, so that they do not delay other checks */
@@ -57,11 +58,12 @@ struct slot {
     uint64_t contested_ms;          /* when another instance gained this check's tag; 0 once probes have settled it */
     uint64_t bucket_empty_ms;       /* of the rate limit for its early probes */
     enum budget_class budget_class; /* copied, because the spec is gone by the time the slot is cleared */
-    uint8_t cost;                   /* what the slot has added to the budget */
-    uint8_t n_connection_probes;    /* probes since the last one that had to reconnect */
-    uint8_t last_cost;              /* the enum probe_cost of the previous probe */
-    bool is_stand_in;               /* `cost` is in stand_in_budget. */
-    bool has_timed_out;             /* The next probe is to confirm a timeout. */
+    struct responses responses;
+    uint8_t cost;                /* what the slot has added to the budget */
+    uint8_t n_connection_probes; /* probes since the last one that had to reconnect */
+    uint8_t last_cost;           /* the enum probe_cost of the previous probe */
+    bool is_stand_in;            /* `cost` is in stand_in_budget. */
+    bool has_timed_out;          /* The next probe is to confirm a timeout. */
 };
 
 struct plan { /* one instance's probe schedule, stored in instance->checks->health */
@@ -84,7 +86,7 @@ struct active_probe {
     uint32_t epoch;
     uint16_t check;
     struct instance_spec *spec, *check_owner; /* both are counted references */
-    const struct check_spec *check_spec;
+    struct check_spec check_spec;             /* with this probe's timeout; its strings belong to check_owner */
     char service[SERVICE_NAME_MAX + 1];
 };
 
@@ -369,11 +371,16 @@ static bool admit_event(struct slot_group *group, uint64_t now_ms)
     return group_admit(&group->bucket_empty_ms, EARLY_GAP_MS, EARLY_BURST, now_ms);
 }
 
-/* Counts an early probe of the slot, and returns true if its token's budget allows it. This limit is not the group's,
- * because any token may probe an endpoint. */
+/* Counts an early probe of the slot, and returns true if its token's budget and its target allow it. This limit is not
+ * the group's, because any token may probe an endpoint. */
 static bool admit_early_probe(struct slot *s, uint64_t now_ms)
 {
-    uint64_t gap_ms = (uint64_t)EARLY_DIVISOR * budget_min_interval_ms(account_of(s));
+    uint64_t gap_ms = budget_min_interval_ms(account_of(s));
+    uint32_t affordable_ms = responses_min_interval_ms(&s->responses);
+    bool decides_tag = s->by_tag.group != NULL;                     /* A contest must not wait. */
+    if (affordable_ms > CHECK_ADAPTIVE_INTERVAL_MS && !decides_tag) /* The target may close every idle connection. */
+        gap_ms = MAX(gap_ms, affordable_ms);
+    gap_ms *= EARLY_DIVISOR;
     return group_admit(&s->bucket_empty_ms, gap_ms, EARLY_BURST, now_ms);
 }
 
@@ -460,6 +467,31 @@ int health_resync(struct health *h, const struct registry *r)
 
 /* ── probes ── */
 
+/* Returns the timeout of the slot's next probe. That of an adaptive check is short while the target is known to respond
+ * quickly, so that a hang is noticed early. The target gets the full time before anything but that depends on it. */
+static uint32_t choose_timeout_ms(const struct slot *s, uint16_t check)
+{
+    const struct instance *i = s->plan->instance;
+    const struct check_spec *spec = &i->checks->specs[check];
+    const struct check_state *state = &i->checks->states[check];
+    if (!spec->is_adaptive || state->status == CHECK_CRITICAL)
+        return spec->timeout_ms;
+    if (state->kind == FAILURE_TIMEOUT)
+        return instance_retry_timeout_ms(i, spec);
+    if (!state->has_succeeded || responses_are_slow(&s->responses))
+        return spec->timeout_ms;
+    return CHECK_SHORT_TIMEOUT_MS;
+}
+
+/* Returns probe_job.connect_timeout_ms. Waiting longer for a handshake would only delay the next attempt. */
+static uint32_t choose_connect_timeout_ms(const struct active_probe *run)
+{
+    if (run->slot->has_timed_out)
+        return CONNECT_MS;
+    bool is_patient = run->check_spec.is_adaptive && run->check_spec.timeout_ms > CHECK_SHORT_TIMEOUT_MS;
+    return is_patient ? CHECK_SHORT_TIMEOUT_MS : 0;
+}
+
 /* Creates the record of a probe that starts now, gives it the next probe ID, and makes it the slot's running probe.
  * Returns NULL if out of memory. */
 static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t now_ms)
@@ -479,8 +511,9 @@ static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t n
         .check = check,
         .spec = spec_ref(i->spec),
         .check_owner = spec_ref(i->checks->owner),
-        .check_spec = &i->checks->specs[check],
+        .check_spec = i->checks->specs[check],
     };
+    run->check_spec.timeout_ms = choose_timeout_ms(s, check);
     strncpy(run->service, i->service->name, SERVICE_NAME_MAX);
     map_insert(&h->runs, &run->node, probe_hash(run->probe));
     s->run = run;
@@ -576,17 +609,17 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
         h->counts.running++;
         h->counts.started++;
         uint64_t late_ms = now_ms - s->timer.deadline_ms;
-        count_late(h, late_ms, budget_interval_ms(account_of(s), run->check_spec));
+        count_late(h, late_ms, budget_interval_ms(account_of(s), &run->check_spec));
         bool must_reconnect = count_connection_probe(s);
         out[n++] = (struct probe_job){
             .probe = run->probe,
-            .check_spec = run->check_spec,
+            .check_spec = &run->check_spec,
             .spec = run->spec,
             .service = run->service,
             .id = run->spec->id,
             .instance = s->plan->instance,
-            .endpoint = endpoint_hash(h, run->spec, run->check_spec),
-            .connect_timeout_ms = s->has_timed_out ? CONNECT_MS : 0,
+            .endpoint = endpoint_hash(h, run->spec, &run->check_spec),
+            .connect_timeout_ms = choose_connect_timeout_ms(run),
             .check = run->check,
             .late_ms = late_ms,
             .must_reconnect = must_reconnect,
@@ -624,12 +657,14 @@ static void update_cost(struct slot *s, uint8_t cost)
 static uint64_t regular_due_ms(struct health *h, const struct active_probe *run)
 {
     const struct slot *s = run->slot;
-    uint32_t interval_ms = budget_interval_ms(account_of(s), run->check_spec);
+    uint32_t interval_ms = budget_interval_ms(account_of(s), &run->check_spec);
+    if (run->check_spec.is_adaptive)
+        interval_ms = MAX(interval_ms, responses_min_interval_ms(&s->responses));
     if (s->is_stand_in)
         interval_ms = MAX(interval_ms, s->plan->instance->checks->min_interval_ms);
     uint32_t spread_ms = (uint32_t)((uint64_t)interval_ms * HEALTH_JITTER_PERCENT / 100);
     uint64_t due_ms = run->start_ms + interval_ms - spread_ms + rng_below(&h->rng, 2 * spread_ms + 1);
-    if (run->check_spec->is_adaptive)
+    if (run->check_spec.is_adaptive)
         due_ms -= due_ms % BATCH_MS;
     return due_ms;
 }
@@ -640,8 +675,8 @@ static uint64_t regular_due_ms(struct health *h, const struct active_probe *run)
 static bool needs_confirmation(const struct active_probe *run, struct check_result result, uint64_t now_ms)
 {
     struct check_state next = run->slot->plan->instance->checks->states[run->check];
-    result.may_fail_fast = true;
-    (void)check_step(&next, run->check_spec, &result, now_ms);
+    result.patience_ms = 0;
+    (void)check_step(&next, &run->check_spec, &result, now_ms);
     bool has_failed = result.status == CHECK_CRITICAL;
     bool is_critical = next.status == CHECK_CRITICAL;
     return has_failed != is_critical;
@@ -657,7 +692,7 @@ static uint64_t next_due_ms(struct health *h, const struct active_probe *run, co
     s->has_timed_out = false;
     if (run->start_ms < s->contested_ms) /* The result may predate the other instance's claim. */
         return now_ms;
-    bool confirms_at_once = run->check_spec->is_adaptive || s->contested_ms != 0;
+    bool confirms_at_once = run->check_spec.is_adaptive || s->contested_ms != 0;
     if (!confirms_at_once || ev->u.probe.result.status == CHECK_NONE)
         return regular_due_ms(h, run);
     struct check_result result = instance_probe_result(s->plan->instance, ev);
@@ -665,7 +700,7 @@ static uint64_t next_due_ms(struct health *h, const struct active_probe *run, co
         s->contested_ms = 0;
         return regular_due_ms(h, run);
     }
-    s->has_timed_out = run->check_spec->is_adaptive && result.kind == FAILURE_TIMEOUT;
+    s->has_timed_out = run->check_spec.is_adaptive && result.kind == FAILURE_TIMEOUT;
     if (s->has_timed_out)
         return run->start_ms + CONNECT_MS;
     return now_ms + REPEAT_MS;
@@ -697,6 +732,7 @@ bool health_done(struct health *h, uint64_t probe, const struct probe_result *re
                     .duration_ms = (uint32_t)(now_ms - run->start_ms)},
     };
     update_cost(s, run->cost);
+    responses_add(&s->responses, result, ev->u.probe.duration_ms);
     uint64_t due_ms = next_due_ms(h, run, ev, now_ms);
     wheel_arm(&h->wheel, &s->timer, MAX(due_ms, now_ms));
     return result->status != CHECK_NONE;

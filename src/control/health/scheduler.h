@@ -13,6 +13,8 @@
  * also probed early: to confirm a result that contradicts its status, and when its target closes a connection. When an
  * instance gains a check tag, the other holders are probed early too, and their failures are confirmed at once.
  *
+ * The interval and the timeout of an adaptive check also follow its target's responses (control/health/responses.h).
+ *
  * Control thread only; `now_ms` must be monotonic. */
 #ifndef CONTROL_HEALTH_SCHEDULER_H
 #define CONTROL_HEALTH_SCHEDULER_H

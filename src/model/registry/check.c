@@ -17,22 +17,20 @@
 
 /* Outlasts a pause of 3 s, with time for another connection attempt. Two timeouts of 2 s exceed it despite rounding. */
 #define FAST_TIMEOUTS_MS 3900
-#define FAST_TIMEOUTS    2     /* A single timeout can also mean that this server was suspended. */
-#define SLOW_FAILURE_MS  27000 /* With the wait for the first and the last probe, this amounts to about 30 s. */
+#define FAST_TIMEOUTS    2 /* A single timeout can also mean that this server was suspended. */
 /* Only this many failures can be discounted, so that a target cannot postpone its removal for ever. */
 #define RESTARTS_MAX 3
 
 /* Returns whether the consecutive failures, which already include `result`, make the check critical. Normally `fall` of
- * them do. An adaptive check repeats its probes quickly, so time counts too: the failures must last SLOW_FAILURE_MS if
- * the service cannot spare the instance (no may_fail_fast), and otherwise timeouts must last FAST_TIMEOUTS_MS. */
+ * them do. An adaptive check repeats its probes quickly, so time counts too. */
 static bool has_failed_enough(const struct check_state *c, const struct check_spec *spec,
                               const struct check_result *result, uint64_t now_ms)
 {
     if (!spec->is_adaptive)
         return c->fall >= spec->fall;
     uint64_t failing_ms = now_ms - c->failing_since_ms;
-    if (!result->may_fail_fast)
-        return c->fall >= spec->fall && failing_ms >= SLOW_FAILURE_MS;
+    if (failing_ms < result->patience_ms)
+        return false;
     if (result->kind == FAILURE_TIMEOUT)
         return c->fall >= FAST_TIMEOUTS && failing_ms >= FAST_TIMEOUTS_MS;
     return c->fall >= spec->fall;
@@ -68,8 +66,9 @@ static void count_result(struct check_state *c, const struct check_result *resul
     bool is_reachable_again = c->timeout == TIMEOUT_CONNECT && result->timeout == TIMEOUT_RESPONSE;
     c->kind = result->kind;
     c->timeout = result->timeout;
+    c->is_provisional = result->is_provisional;
     if (result->status != CHECK_CRITICAL) {
-        c->fall = 0;
+        c->fall = c->failing_s = 0;
         c->is_assumed = false;
         if (c->rise < UINT16_MAX)
             c->rise++;
@@ -80,6 +79,7 @@ static void count_result(struct check_state *c, const struct check_result *resul
     bool is_new_failure = is_reachable_again && c->fall <= RESTARTS_MAX;
     if (c->fall == 0 || is_new_failure)
         c->failing_since_ms = now_ms - result->duration_ms;
+    c->failing_s = MIN((now_ms - c->failing_since_ms) / 1000, FAILING_MAX_S);
     if (c->fall < UINT16_MAX)
         c->fall++;
 }
@@ -92,7 +92,9 @@ bool check_step(struct check_state *c, const struct check_spec *spec, const stru
     bool has_only_initial_status = c->is_assumed && !has_results;
     count_result(c, result, now_ms);
     enum check_status next;
-    if (result->is_immediate || has_only_initial_status || c->status == CHECK_NONE)
+    if (result->is_provisional && result->duration_ms < result->patience_ms)
+        next = c->status;
+    else if (result->is_immediate || has_only_initial_status || c->status == CHECK_NONE)
         next = result->status;
     else if (result->status == CHECK_CRITICAL)
         next = status_after_failure(c, spec, result, now_ms);
@@ -111,11 +113,12 @@ bool check_step(struct check_state *c, const struct check_spec *spec, const stru
 
 bool check_has_failed_fast(const struct check_state *c, const struct check_spec *spec, uint64_t now_ms)
 {
-    if (!spec->is_adaptive || c->status != CHECK_CRITICAL || c->fall == 0)
+    bool is_adaptive = spec->is_adaptive || c->is_provisional;
+    if (!is_adaptive || c->status != CHECK_CRITICAL || c->fall == 0)
         return false;
     if (c->is_assumed) /* Its first result has decided, whether or not the service could spare the instance. */
         return false;
-    return now_ms - c->failing_since_ms < SLOW_FAILURE_MS;
+    return now_ms - c->failing_since_ms < CHECK_PATIENCE_MS;
 }
 
 /* Returns whether the `len` bytes of one UTF-8 character are a control character other than newline and tab. */
@@ -207,6 +210,7 @@ void check_report_downgrade(struct check_report *report)
 {
     report->failure = FAILURE_NONE;
     report->public_len = 0;
+    report->is_provisional = false;
 }
 
 size_t report_command_init(struct report_command *c, const char *service, const char *id,
@@ -223,6 +227,11 @@ size_t report_command_init(struct report_command *c, const char *service, const 
     if (report->failure != FAILURE_NONE) {
         c->argv[n++] = "FAILURE";
         c->argv[n++] = failure_kind_name(report->failure);
+    }
+    if (report->is_provisional) {
+        snprintf(c->failing_s, sizeof(c->failing_s), "%u", report->failing_s);
+        c->argv[n++] = "FAILING";
+        c->argv[n++] = c->failing_s;
     }
     if (report->public_len != 0) {
         snprintf(c->public_len, sizeof(c->public_len), "%u", report->public_len);

@@ -9,6 +9,10 @@
 #include "model/spec/check_spec.h"
 
 #define CHECK_OUTPUT_MAX 512 /* Bytes of check output stored for LIST, including the NUL. */
+/* How long failures must last if the service cannot spare the instance. With the wait for the first and the last probe,
+ * this amounts to about 30 s. */
+#define CHECK_PATIENCE_MS 27000
+#define FAILING_MAX_S     31 /* Longer failures are all alike. */
 
 /* What a failed probe says about its target. */
 enum failure_kind {
@@ -30,9 +34,11 @@ struct probe_result {
     enum check_status status; /* CHECK_NONE if this host lacked the resources to probe, so the health is unknown. */
     enum failure_kind kind;   /* FAILURE_NONE unless the status is CHECK_CRITICAL. */
     enum timeout_phase timeout;
-    bool is_rate_limited; /* The target has responded with HTTP status 429, whatever the check makes of that. */
-    const char *summary;  /* Such as "HTTP 503, expected 2xx". Never NULL. */
-    const char *detail;   /* The HTTP body or gRPC message, which only writers of the service may see. May be NULL. */
+    bool is_rate_limited;   /* The target has responded with HTTP status 429, whatever the check makes of that. */
+    uint32_t response_ms;   /* From sending the request until the end of the response; 0 without them. */
+    uint32_t round_trip_ms; /* How long the TCP handshake took, at least 1; 0 without one. */
+    const char *summary;    /* Such as "HTTP 503, expected 2xx". Never NULL. */
+    const char *detail;     /* The HTTP body or gRPC message, which only writers of the service may see. May be NULL. */
 };
 
 /* What a client or the agent reports for a TTL check. Its holder documents who owns the strings. */
@@ -40,8 +46,12 @@ struct check_report {
     enum check_status status;
     enum failure_kind failure; /* FAILURE_NONE unless the status is CHECK_CRITICAL. */
     uint16_t public_len;       /* Of the note; see struct check_output. */
-    const char *note;          /* May be NULL. */
-    const char *check;         /* A CheckID, a tag or a position from 1, or NULL for all TTL checks. */
+    /* The status is CHECK_CRITICAL, but the check is adaptive and its reporter cannot tell whether the service can spare
+     * the instance. The server decides by `failing_s`, as it does for its own probes. */
+    bool is_provisional;
+    uint8_t failing_s;
+    const char *note;  /* May be NULL. */
+    const char *check; /* A CheckID, a tag or a position from 1, or NULL for all TTL checks. */
 };
 
 /* The text of a check's latest result, sanitized for display. */
@@ -51,14 +61,16 @@ struct check_output {
 };
 
 struct check_state {
-    enum check_status status : 4;   /* CHECK_NONE until the first result */
-    enum failure_kind kind : 4;     /* Of the latest result. */
-    enum timeout_phase timeout : 4; /* Of the latest result. */
+    enum check_status status : 3;   /* CHECK_NONE until the first result */
+    enum failure_kind kind : 3;     /* Of the latest result. */
+    enum timeout_phase timeout : 3; /* Of the latest result. */
     bool is_external : 1;           /* The registration states the status (META_RESULT), which never expires. */
     bool is_unconfirmed : 1;        /* No second node has confirmed the failure. Suspends `remove=`. */
     bool is_refuted : 1;            /* The latest success was that of a peer, in place of a failure on this node. */
     bool has_succeeded : 1;         /* A probe from this node has succeeded at least once. */
     bool is_assumed : 1;            /* The check began with its `initial=` status, and has had no success since. */
+    bool is_provisional : 1;        /* Of the latest report; see struct check_report. */
+    unsigned failing_s : 5;         /* How long the failures had lasted at the latest result, up to FAILING_MAX_S. */
     unsigned public_len : 10;       /* Of `output`; see struct check_output. */
     uint16_t rise, fall;            /* Current number of consecutive successes and failures. */
     uint64_t since_ms;              /* Time of the last status change, on the lease clock. */
@@ -74,9 +86,10 @@ struct check_result {
     bool is_immediate;        /* A REPORT or an expired TTL check, to which no threshold applies. */
     enum failure_kind kind;
     /* The remaining members matter only for a failure of an adaptive check. */
+    bool is_provisional; /* See struct check_report. */
     enum timeout_phase timeout;
-    uint32_t duration_ms; /* How long the probe took. */
-    bool may_fail_fast;   /* See instance_may_fail_fast. */
+    uint32_t duration_ms; /* How long the probe took, or the reported failures have lasted. */
+    uint32_t patience_ms; /* See instance_patience_ms. */
 };
 
 /* Applies a result and returns whether the status changed. A check becomes critical after `fall` consecutive failures,
@@ -84,12 +97,12 @@ struct check_result {
  * or to changes between passing and warning. With mode=consul, `rise` also applies between passing and warning.
  *
  * An adaptive check repeats a failed probe at once, so the count alone says little. Its timeouts must also last for
- * about 4 s, and without `may_fail_fast`, any failure must last for about 30 s. */
+ * about 4 s, and any failure must last for `patience_ms`. */
 bool check_step(struct check_state *c, const struct check_spec *spec, const struct check_result *result,
                 uint64_t now_ms);
 
-/* Returns whether an adaptive check is critical although it has been failing for less than about 30 s, which check_step
- * allows only with `may_fail_fast`. Returns false for any other check. */
+/* Returns whether an adaptive check, here or at an agent, is critical although it has been failing for less than
+ * CHECK_PATIENCE_MS. Returns false for any other check. */
 bool check_has_failed_fast(const struct check_state *c, const struct check_spec *spec, uint64_t now_ms);
 
 /* Makes a sanitized UTF-8 copy of `text`, which may be NULL. Replaces unprintable bytes with '?', trims trailing white
@@ -105,11 +118,11 @@ char *check_output_public(const char *text, size_t public_len, char out[CHECK_OU
 /* Removes what a server without FEATURE_REPORT_FAILURE would reject. */
 void check_report_downgrade(struct check_report *report);
 
-#define REPORT_ARGC_MAX 11
+#define REPORT_ARGC_MAX 13
 /* The arguments of a REPORT command. They point into the struct and to the strings of the report. */
 struct report_command {
     const char *argv[REPORT_ARGC_MAX];
-    char public_len[sizeof("65535")];
+    char public_len[sizeof("65535")], failing_s[sizeof("255")];
 };
 /* Fills in the command that states `report`, and returns the number of its arguments, including the word REPORT. */
 size_t report_command_init(struct report_command *c, const char *service, const char *id,

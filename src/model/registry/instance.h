@@ -184,6 +184,11 @@ enum answer_mode service_answer_mode(const struct service *s);
  * a network fault can cause them at every instance. It is always true for an instance that is unhealthy or already
  * leaving. */
 bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind);
+/* Returns how long failures of an adaptive check must last before they take the instance out of DNS: CHECK_PATIENCE_MS
+ * unless it may fail fast, CHECK_DEFAULT_TIMEOUT_MS for timeouts of the last instance with a registered tag, or 0. */
+uint32_t instance_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind);
+/* Returns the timeout of a probe that repeats a failed one. It is short only if a failure would just move traffic. */
+uint32_t instance_retry_timeout_ms(const struct instance *i, const struct check_spec *check);
 /* Returns whether the instance fails only by the fast rule (instance_may_fail_fast): it has a critical health check or
  * an overdue renewal, and every critical one is adaptive and has failed for less than about 30 s. If so, *kind is
  * FAILURE_REFUSED if any of them was refused, and otherwise FAILURE_TIMEOUT. */

@@ -17,15 +17,14 @@
 #include "model/spec/address.h"
 #include "model/spec/spec.h"
 
-#define DEFAULT_TIMEOUT_MS 2000
-#define STATUS_LEN         3 /* characters of an HTTP status */
-#define NUMBER_DIGITS_MAX  9
-#define PORT_DIGITS_MAX    7
-#define DIGITS             "0123456789"
-#define HOST_CHARS         DIGITS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-._"
-#define TOKEN_CHARS        HOST_CHARS "!#$%&'*+^`|~" /* RFC 9110 section 5.6.2 */
-#define INVALID_HOST       "invalid check \"%.128s\": expected a host name, an IPv4 address or [IPv6] after ://"
-#define TYPE_USAGE         "http(s)://, tcp://, tls://, udp://, grpc(s)://, script:NAME or \"ttl DURATION\""
+#define STATUS_LEN        3 /* characters of an HTTP status */
+#define NUMBER_DIGITS_MAX 9
+#define PORT_DIGITS_MAX   7
+#define DIGITS            "0123456789"
+#define HOST_CHARS        DIGITS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-._"
+#define TOKEN_CHARS       HOST_CHARS "!#$%&'*+^`|~" /* RFC 9110 section 5.6.2 */
+#define INVALID_HOST      "invalid check \"%.128s\": expected a host name, an IPv4 address or [IPv6] after ://"
+#define TYPE_USAGE        "http(s)://, tcp://, tls://, udp://, grpc(s)://, script:NAME or \"ttl DURATION\""
 
 enum trait { PROBED = 1 << 0, HTTP = 1 << 1, GRPC = 1 << 2, TLS = 1 << 3, PAYLOAD = 1 << 4, TCP = 1 << 5 };
 
@@ -359,7 +358,7 @@ static void choose_timing(struct check_spec *s, const bool seen[N_OPTIONS])
         return;
     s->is_adaptive = true;
     s->interval_ms = CHECK_ADAPTIVE_INTERVAL_MS;
-    s->timeout_ms = DEFAULT_TIMEOUT_MS;
+    s->timeout_ms = CHECK_DEFAULT_TIMEOUT_MS;
 }
 
 /* Parses the options from `word` on, and gives the others their defaults. */
@@ -642,7 +641,7 @@ static void set_derived_defaults(struct check_spec *s)
     if (s->is_delegated)
         s->interval_ms = CHECK_INTERVAL_MAX_MS;
     if (s->timeout_ms == 0 && s->type != CHECK_SCRIPT)
-        s->timeout_ms = MIN(s->interval_ms, DEFAULT_TIMEOUT_MS);
+        s->timeout_ms = MIN(s->interval_ms, CHECK_DEFAULT_TIMEOUT_MS);
     /* In Consul, a URL with a host but no port has the scheme's port, and not the instance's. */
     bool has_host_without_port = s->host[0] != '\0' && s->port == 0;
     if (!s->is_consul || !has_host_without_port)

@@ -30,6 +30,8 @@
 /* The interval of an adaptive check. With the 4 s that timeouts must last, a silent instance is removed within 6 s. */
 #define CHECK_ADAPTIVE_INTERVAL_MS 1500
 #define CHECK_DEFAULT_INTERVAL_MS  10000 /* The interval of other checks that set none. */
+#define CHECK_DEFAULT_TIMEOUT_MS   10000
+#define CHECK_SHORT_TIMEOUT_MS     2000 /* For a probe of an adaptive check whose failure can only move traffic. */
 
 /* Ordered by increasing severity. The worst check determines the health of the instance. */
 enum check_status { CHECK_NONE, CHECK_PASSING, CHECK_WARNING, CHECK_CRITICAL };
@@ -57,7 +59,7 @@ struct check_spec {
         const char *script; /* Name of the script of a script check. */
     };
     uint32_t interval_ms; /* Probe interval. For a TTL check, the maximum time between reports. */
-    uint32_t timeout_ms;  /* Default 2 s, or a shorter explicit interval. For scripts 0: their own timeout. */
+    uint32_t timeout_ms;  /* Default 10 s, or a shorter explicit interval. For scripts 0: their own timeout. */
     uint32_t remove_ms;   /* Deregisters the instance after it is critical for this long; 0 disables this. */
     uint16_t port;        /* Target port, or 0 for the instance's port. */
     enum check_type type;

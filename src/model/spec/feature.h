@@ -16,7 +16,7 @@
 
 /* The value of each feature is the level that it needs. */
 enum feature {
-    FEATURE_REPORT_FAILURE = FEATURE_LEVEL_1_1, /* REPORT takes FAILURE and PUBLIC. */
+    FEATURE_REPORT_FAILURE = FEATURE_LEVEL_1_1, /* REPORT takes FAILURE, FAILING and PUBLIC. */
     FEATURE_HOLDER = FEATURE_LEVEL_1_1,         /* REGISTER, RENEW, DRAIN and DEREGISTER take HOLDER. */
     FEATURE_STREAM_PAYLOAD = FEATURE_LEVEL_1_1, /* TCP and TLS checks take `body` and `match`. */
 };

@@ -10,10 +10,10 @@
 static inline struct probe_result sample_result(enum check_status status, const char *summary)
 {
     static const struct probe_result failures[] = {
-        {CHECK_CRITICAL, FAILURE_REFUSED, TIMEOUT_NONE, "connection refused", NULL},
-        {CHECK_CRITICAL, FAILURE_TIMEOUT, TIMEOUT_NONE, "timeout", NULL},
-        {CHECK_CRITICAL, FAILURE_TIMEOUT, TIMEOUT_CONNECT, "timeout while connecting", NULL},
-        {CHECK_CRITICAL, FAILURE_TIMEOUT, TIMEOUT_RESPONSE, "timeout after 2s", NULL},
+        {CHECK_CRITICAL, FAILURE_REFUSED, TIMEOUT_NONE, .summary = "connection refused"},
+        {CHECK_CRITICAL, FAILURE_TIMEOUT, TIMEOUT_NONE, .summary = "timeout"},
+        {CHECK_CRITICAL, FAILURE_TIMEOUT, TIMEOUT_CONNECT, .summary = "timeout while connecting"},
+        {CHECK_CRITICAL, FAILURE_TIMEOUT, TIMEOUT_RESPONSE, .summary = "timeout after 2s"},
     };
     struct probe_result result = {.status = status, .summary = summary != NULL ? summary : ""};
     if (status != CHECK_CRITICAL)

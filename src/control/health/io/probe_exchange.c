@@ -43,8 +43,9 @@ struct exchange_attempt {
     const struct check_spec *spec;
     struct probe_target target;
     uint32_t timeout_ms;
-    struct dial *dial;    /* NULL once the socket is open */
-    struct tls_conn *tls; /* NULL without TLS */
+    uint64_t started_ms, connected_ms; /* The latter is 0 until then. */
+    struct dial *dial;                 /* NULL once the socket is open */
+    struct tls_conn *tls;              /* NULL without TLS */
     size_t sent_len;
     struct buf response;
     ev_io io;
@@ -68,6 +69,10 @@ static void exchange_free(struct exchange_attempt *x)
 static void finish(struct exchange_attempt *x, struct probe_result result)
 {
     char summary[CHECK_OUTPUT_MAX];
+    if (x->connected_ms != 0) {
+        result.round_trip_ms = 1 + (uint32_t)(x->connected_ms - x->started_ms);
+        result.response_ms = (uint32_t)(clock_mono_ms() - x->connected_ms);
+    }
     target_annotate(&x->target, &result, summary);
     x->owner->done(x->owner->arg, x->probe, &result);
     exchange_free(x);
@@ -262,6 +267,7 @@ static void on_dialled(void *arg, int fd, int os_errno, const char *reason)
         return;
     }
     ev_io_set(&x->io, fd, 0);
+    x->connected_ms = clock_mono_ms();
     bool is_udp = x->spec->type == CHECK_UDP;
     /* A UDP timeout may pass, and a lost SYN must not count against an adaptive check, so their targets get it all. */
     if (is_udp || x->spec->is_adaptive)
@@ -290,6 +296,7 @@ int probe_exchange_start(struct probe_exchange *p, const struct probe_job *job, 
         return err_set(e, ERR_NOMEM, "cannot start the probe: out of memory");
     *x = (struct exchange_attempt){.owner = p, .probe = job->probe, .spec = job->check_spec, .target = *target};
     x->timeout_ms = job->check_spec->timeout_ms;
+    x->started_ms = clock_mono_ms();
     bool is_udp = x->spec->type == CHECK_UDP;
     const char *host = target_address(target, target->host);
     if (is_udp && strcasecmp(host, "localhost") == 0) /* No failed handshake would select the next address. */

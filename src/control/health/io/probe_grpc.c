@@ -65,6 +65,8 @@ struct probe {
     struct connection *connection; /* owned; may be NULL */
     ev_timer timeout;              /* covers the whole probe: lookup, connect and call */
     struct connect_watch connect;
+    uint64_t started_ms; /* of the probe and then, once a new connection is open, of the call */
+    uint32_t opening_ms; /* stands for the round trip, of which it includes at least one */
     size_t len;
     uint8_t request[CHECK_PATH_MAX + 8];
 };
@@ -142,6 +144,8 @@ static void finish(struct probe *p, struct probe_result result)
     struct probe_grpc *owner = p->owner;
     uint64_t id = p->id;
     char summary[CHECK_OUTPUT_MAX];
+    result.response_ms = (uint32_t)(clock_mono_ms() - p->started_ms);
+    result.round_trip_ms = p->opening_ms;
     target_annotate(&p->target, &result, summary);
     probe_free(p);
     owner->done(owner->arg, id, &result);
@@ -240,6 +244,8 @@ static void on_opened(void *arg)
 {
     struct connection *c = arg;
     struct probe *p = c->probe;
+    p->opening_ms = 1 + (uint32_t)(clock_mono_ms() - p->started_ms);
+    p->started_ms = clock_mono_ms();
     p->owner->cost(p->owner->arg, p->id, p->spec->type == CHECK_GRPCS ? PROBE_COST_HANDSHAKE : PROBE_COST_CONNECTION);
     if (!grpc_is_ready(c->grpc)) /* the server announced its shutdown during the handshake */
         finish(p, result_error("the gRPC server is shutting down"));
@@ -355,6 +361,7 @@ int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, const st
     p->owner = g;
     p->target = *target;
     p->id = job->probe;
+    p->started_ms = clock_mono_ms();
     p->spec = job->check_spec;
     double timeout_s = job->check_spec->timeout_ms / 1e3;
     ev_timer_init(&p->timeout, on_timeout, timeout_s, timeout_s);

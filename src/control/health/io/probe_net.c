@@ -120,6 +120,15 @@ static bool is_connect_only(const struct check_spec *spec)
     return spec->type == CHECK_TCP || spec->type == CHECK_TLS;
 }
 
+/* Returns the time between two points of a finished transfer. */
+static uint32_t phase_ms(const struct probe_transfer *t, CURLINFO from, CURLINFO to)
+{
+    curl_off_t from_us = 0, to_us = 0;
+    curl_easy_getinfo(t->easy, from, &from_us);
+    curl_easy_getinfo(t->easy, to, &to_us);
+    return (uint32_t)(MAX(to_us - from_us, 0) / 1000);
+}
+
 /* Returns the result of a finished transfer. `status` is the HTTP status. */
 static struct probe_result evaluate(const struct probe_transfer *t, CURLcode code, long status,
                                     struct result_texts *texts)
@@ -388,6 +397,10 @@ static void finish(struct probe_net *n, struct probe_transfer *t, CURLcode code,
     struct result_texts texts;
     struct probe_result result = evaluate(t, code, http_status, &texts);
     uint64_t probe = t->probe;
+    if (code == CURLE_OK && !is_connect_only(t->request.spec))
+        result.response_ms = phase_ms(t, CURLINFO_PRETRANSFER_TIME_T, CURLINFO_TOTAL_TIME_T);
+    if (code == CURLE_OK && t->has_socket)
+        result.round_trip_ms = 1 + phase_ms(t, CURLINFO_NAMELOOKUP_TIME_T, CURLINFO_CONNECT_TIME_T);
     target_annotate(&t->request.target, &result, annotated);
     transfer_release(n, t);
     n->done(n->arg, probe, &result);

@@ -299,7 +299,7 @@ static void apply_committed(struct registry *r, struct op *op, const struct stor
                             uint64_t now_ms, struct effects *out)
 {
     /* All earlier commits are known by now. If two nodes took the last spare instance, the later one writes it back. */
-    if (op->cause == OP_STATE || op->cause == OP_ADOPT)
+    if (op->cause == OP_STATE || op->cause == OP_REPORT || op->cause == OP_ADOPT)
         checks_reconsider(op->entry, now_ms);
     uint64_t request = op->request;
     if (omits_reply)

@@ -6,6 +6,8 @@
 #include "model/registry/private.h"
 #include "model/registry/write/op.h"
 
+#define TAG_SEARCH_STEPS 2000 /* Bounds the cost of a mass failure in a large service. */
+
 /* Returns whether enough of the service remains if `n_excluded` healthy instances leave, in addition to those with a
  * pending write. After refused connections, one instance or another cluster is enough; otherwise half must remain. */
 static bool service_has_margin(const struct service *s, unsigned n_excluded, enum failure_kind kind)
@@ -17,13 +19,71 @@ static bool service_has_margin(const struct service *s, unsigned n_excluded, enu
     return n_remaining > 0 || has_other_cluster; /* n_served includes all priorities and regions. */
 }
 
+/* Returns whether the instance is healthy, and no pending write changes that. */
+static bool is_staying(const struct instance *i)
+{
+    const struct op *pending = const_entry_of(i)->pending;
+    bool is_leaving = pending != NULL && pending->is_leaving;
+    return instance_is_healthy(i) && !is_leaving;
+}
+
+/* Returns whether this registry can tell that the instance's failure would take something from its service. */
+static bool is_relied_on(const struct instance *i)
+{
+    return is_staying(i) && !service_of(const_entry_of(i))->registry->options.is_partial;
+}
+
 bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind)
 {
-    const struct entry *e = const_entry_of(i);
-    bool is_leaving = e->pending != NULL && e->pending->is_leaving;
-    if (!instance_is_healthy(i) || is_leaving || service_of(e)->registry->options.is_partial)
-        return true;
-    return service_has_margin(i->service, 1, kind);
+    return !is_relied_on(i) || service_has_margin(i->service, 1, kind);
+}
+
+/* Returns whether another instance serves the tag. It gives up, with false, when it has used up *n_steps. */
+static bool has_other_holder(const struct instance *i, const char *tag, int *n_steps)
+{
+    LIST_FOR_EACH (const struct instance, other, &i->service->ordered, link) {
+        *n_steps -= 1 + other->spec->n_tags;
+        if (*n_steps < 0)
+            return false;
+        if (other == i || !is_staying(other))
+            continue;
+        for (size_t k = 0; k < other->spec->n_tags; k++)
+            if (label_equal(other->spec->more->tags[k], tag))
+                return true;
+    }
+    return false;
+}
+
+/* Returns whether the DNS name of a registered tag would be empty without the instance. */
+static bool is_last_with_a_tag(const struct instance *i)
+{
+    int n_steps = TAG_SEARCH_STEPS;
+    for (size_t k = 0; k < spec_n_registered_tags(i->spec); k++) {
+        const char *tag = i->spec->more->tags[k];
+        if (tag_is_name(tag) && !has_other_holder(i, tag, &n_steps))
+            return true;
+    }
+    return false;
+}
+
+uint32_t instance_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind)
+{
+    if (check->has_tag || !is_relied_on(i))
+        return 0;
+    if (!service_has_margin(i->service, 1, kind))
+        return CHECK_PATIENCE_MS;
+    if (kind == FAILURE_TIMEOUT && is_last_with_a_tag(i))
+        return CHECK_DEFAULT_TIMEOUT_MS;
+    return 0;
+}
+
+uint32_t instance_retry_timeout_ms(const struct instance *i, const struct check_spec *check)
+{
+    if (!check->is_adaptive || !instance_is_healthy(i))
+        return check->timeout_ms;
+    if (instance_patience_ms(i, check, FAILURE_TIMEOUT) > 0)
+        return check->timeout_ms;
+    return CHECK_SHORT_TIMEOUT_MS;
 }
 
 bool instance_has_failed_fast(const struct instance *i, uint64_t now_ms, enum failure_kind *kind)

@@ -21,11 +21,11 @@ struct check_result instance_probe_result(const struct instance *i, const struct
                                   .kind = found->kind,
                                   .timeout = found->timeout,
                                   .duration_ms = ev->u.probe.duration_ms};
-    if (result.status == CHECK_CRITICAL) {
-        bool can_spare = i->checks->specs[ev->u.probe.check].has_tag || instance_may_fail_fast(i, result.kind);
-        bool is_own_fault = ev->u.probe.is_cut_off && result.kind == FAILURE_TIMEOUT;
-        result.may_fail_fast = can_spare && !is_own_fault;
-    }
+    bool is_own_fault = ev->u.probe.is_cut_off && result.kind == FAILURE_TIMEOUT;
+    if (is_own_fault)
+        result.patience_ms = CHECK_PATIENCE_MS;
+    else if (result.status == CHECK_CRITICAL)
+        result.patience_ms = instance_patience_ms(i, &i->checks->specs[ev->u.probe.check], result.kind);
     return result;
 }
 
@@ -165,6 +165,17 @@ static int copy_notes(const char *note, size_t n, char ***out)
     return 0;
 }
 
+static struct check_result reported_result(const struct instance *i, size_t k, const struct check_report *report)
+{
+    struct check_result result = {.status = report->status, .kind = report->failure, .is_immediate = true};
+    if (report->is_provisional) {
+        result.is_provisional = true;
+        result.duration_ms = report->failing_s * 1000U;
+        result.patience_ms = instance_patience_ms(i, &i->checks->specs[k], result.kind);
+    }
+    return result;
+}
+
 /* Applies a report to the selected TTL checks. A REPORT restarts their countdown, and an expiry stops it. ERR_NOMEM
  * changes nothing. */
 static int update_ttl_checks(struct entry *e, struct ttl_selection s, const struct check_report *report,
@@ -177,12 +188,12 @@ static int update_ttl_checks(struct entry *e, struct ttl_selection s, const stru
     int rc = copy_notes(report->note, n, &notes);
     if (rc != 0)
         return rc;
-    const struct check_result result = {.status = report->status, .kind = report->failure, .is_immediate = true};
     bool has_reported = s.until_ms == UINT64_MAX;
     for (size_t i = 0, at = 0; i < instance_n_checks(&e->pub); i++) {
         if (!is_selected(e, i, s))
             continue;
         const struct check_output output = {.text = notes[at++], .public_len = report->public_len};
+        const struct check_result result = reported_result(&e->pub, i, report);
         apply_result(e, i, &result, output, now_ms);
         if (has_reported)
             e->pub.checks->states[i].expiry_ms = now_ms + e->pub.checks->specs[i].interval_ms;

@@ -85,6 +85,19 @@ def test_probes_of_the_agent_through_a_node_that_proxies_them(cluster, access, s
     assert [only_check(c[0], "job", token)["output"] for token in (WRITER, READER)] == ["broken, secret", "broken"]
 
 
+@pytest.mark.parametrize("kind, n_others, tags, patience_s", [("refused", 0, [], 27), ("refused", 1, ["TAG", "t"], 0),
+                                                              ("timeout", 1, ["TAG", "t"], 10), ("timeout", 1, [], 0)])
+def test_reported_duration_decides_like_a_probe(server, kind, n_others, tags, patience_s):
+    s = server()
+    for id in "ab"[:1 + n_others]:
+        s.call("REGISTER", "job", "127.0.0.1", 80, "ID", id, "CHECK", "ttl 1h", *(tags if id == "a" else []))
+        s.call("REPORT", "job", id, "passing")
+    for seconds in range(patience_s + 1):
+        assert listed(s, "job")[0]["state"] == "passing"
+        s.call("REPORT", "job", "a", "critical", "FAILURE", kind, "FAILING", seconds)
+    assert listed(s, "job")[0]["state"] == "critical"
+
+
 def test_report_options(server):
     s = server()
     s.call("REGISTER", "job", "127.0.0.1", 80, "ID", "a", "CHECK", "ttl 1h")
@@ -92,7 +105,8 @@ def test_report_options(server):
     assert failure(s, "job") == "timeout"
     for words in ("critical FAILURE none", "passing FAILURE error", "passing PUBLIC 0", "passing PUBLIC 512",
                   "passing PUBLIC x", "passing PUBLIC 1 PUBLIC 2", "passing CHECK 1 CHECK 1",
-                  "critical FAILURE error FAILURE error"):
+                  "critical FAILURE error FAILURE error", "passing FAILING 1", "critical FAILING x",
+                  "critical FAILING 1 FAILING 1"):
         with pytest.raises(redis.ResponseError, match="BADARG"):
             s.call("REPORT", "job", "a", *words.split())
     assert listed(s, "job")[0]["state"] == "critical" and failure(s, "job") == "timeout"

@@ -1,0 +1,28 @@
+/* What the scheduler remembers of a target's recent responses, so that an adaptive check is neither a burden to a slow
+ * target nor a cause of its removal. */
+#ifndef CONTROL_HEALTH_RESPONSES_H
+#define CONTROL_HEALTH_RESPONSES_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "model/registry/check.h"
+
+#define RESPONSES_KEPT 4
+
+/* Start with zeros. */
+struct responses {
+    uint16_t work_ms[RESPONSES_KEPT]; /* The latest response times without the network's share, newest first. */
+    uint16_t round_trip_ms;           /* Of the latest new connection. */
+    uint16_t n_limited_probes;        /* Further probes that stay slow after a rate limit. */
+    uint8_t n_patient_probes;         /* Further probes that get the full timeout after a slow response. */
+};
+
+/* Records the result of a probe that took `duration_ms` in all. Ignores a timeout, and a probe without a result. */
+void responses_add(struct responses *r, const struct probe_result *result, uint32_t duration_ms);
+/* Returns whether the next response may well take longer than CHECK_SHORT_TIMEOUT_MS. */
+bool responses_are_slow(const struct responses *r);
+/* Returns the shortest interval that the target can afford, which may be 0. */
+uint32_t responses_min_interval_ms(const struct responses *r);
+
+#endif
