@@ -126,6 +126,8 @@ static inline bool notify_is_muted(const struct notify_receiver *to, const struc
     return alert->is_silenced || (to->is_in_quiet_hours && alert->severity < SEVERITY_CRITICAL);
 }
 
+/* notify.c */
+
 /* Matches changed alerts against the notifiers' filters and the silences, and opens grouping windows. The work per call
  * is bounded; returns true once all alerts are evaluated. */
 bool notify_evaluate(struct notify *n, const struct loop_time *t);

@@ -46,8 +46,8 @@ struct check_report {
     enum check_status status;
     enum failure_kind failure; /* FAILURE_NONE unless the status is CHECK_CRITICAL. */
     uint16_t public_len;       /* Of the note; see struct check_output. */
-    /* The status is CHECK_CRITICAL, but the check is adaptive and its reporter cannot tell whether the service can spare
-     * the instance. The server decides by `failing_s`, as it does for its own probes. */
+    /* The status is CHECK_CRITICAL, but the check is adaptive and its reporter cannot tell whether the service can
+     * spare the instance. The server decides by `failing_s`, as it does for its own probes. */
     bool is_provisional;
     uint8_t failing_s;
     const char *note;  /* May be NULL. */

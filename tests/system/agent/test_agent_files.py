@@ -118,13 +118,16 @@ def test_checks_may_differ_only_in_what_the_server_does_not_see(server, start_ag
     target.shutdown()
 
 
-def test_an_adaptive_check_fails_without_waiting_for_other_instances(server, start_agent, files):
+def test_an_adaptive_check_removes_the_last_instance_once_there_is_another(server, start_agent, files):
     s = server()
     with listener() as sock:
         put(files, "web.json", {**WEB, "check": f"tcp://127.0.0.1:{port_of(sock)}"})
         start_agent(s)
         wait_served(s, "web", "127.0.0.2")
-    wait_until(lambda: not served(s, "web"), 25, "less than the 27 s for the last instance of a service")
+    wait_until(lambda: "refused" in str(listed(s, "web")))
+    assert served(s, "web") == ["127.0.0.2"]
+    s.call("REGISTER", "web", "127.0.0.3", 80)
+    wait_until(lambda: served(s, "web") == ["127.0.0.3"], 20, "less than the 27 s for the last instance of a service")
 
 
 def test_a_check_decides_a_tag(server, start_agent, files):

@@ -134,5 +134,6 @@ def test_costly_and_limited_targets_are_probed_rarely(server):
         for target, path in (costly, "200?delay=0.5"), (limited, "429"), (cheap, "200"):
             s.call("REGISTER", "web", "127.0.0.1", target.port, "TTL", "1h", "CHECK", f"http:///{path}")
         wait_until(lambda: len(cheap.requests) >= 8)
-        assert len(costly.requests) <= 4 and len(limited.requests) == 1
+        assert len(costly.requests) <= 5  # four probes to measure the cost, and the test of a second connection
+        assert len(limited.requests) == 1
         assert n_served(s, "web") == 3
