@@ -183,7 +183,7 @@ void keepalive_drain(struct keepalive *k)
 
 int keepalive_end(struct keepalive *k, bool has_crashed)
 {
-    k->client.options.timeout_ms = MIN(k->client.options.timeout_ms, LEASE_EXIT_TIMEOUT_MS);
+    k->client.timeout_ms = MIN(k->client.timeout_ms, LEASE_EXIT_TIMEOUT_MS);
     int status = reach_goal(k, has_crashed ? LEASE_CRASHED : LEASE_REMOVED, "DEREGISTER");
     client_close(&k->client.client);
     return status;

@@ -13,6 +13,7 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <sys/socket.h>
@@ -58,48 +59,43 @@ static int poll_timeout_ms(const struct client_wait *w)
     return left_ms > INT32_MAX ? -1 : (int)left_ms;
 }
 
-/* Waits until `fd` is ready. An interrupt shortens the deadline in `w`. Returns 0, or ERR_IO at the deadline or if poll
- * fails. */
-static int wait_for(struct client_wait *w, int fd, short events, struct err *e)
+/* Waits until one of the `n` descriptors is ready. `fds` has room for one more, the interrupt, which shortens the
+ * deadline in `w`. Returns 0, or ERR_IO at the deadline or if poll fails. */
+static int wait_for(struct client_wait *w, struct pollfd *fds, size_t n, struct err *e)
 {
     for (;;) {
-        struct pollfd fds[] = {{.fd = fd, .events = events}, {.fd = w->interrupt_fd, .events = POLLIN}};
-        int n = poll(fds, 2, poll_timeout_ms(w));
-        if (n > 0 && fds[0].revents != 0)
-            return 0;
-        if (n > 0)
+        fds[n] = (struct pollfd){.fd = w->interrupt_fd, .events = POLLIN};
+        int n_ready = poll(fds, n + 1, poll_timeout_ms(w));
+        if (n_ready == 1 && fds[n].revents != 0)
             shorten_time_limit(w);
-        else if (n == 0)
+        else if (n_ready > 0)
+            return 0;
+        else if (n_ready == 0)
             return err_set(e, ERR_IO, "timed out");
         else if (errno != EINTR)
             return err_set(e, ERR_IO, "%s", strerror(errno));
     }
 }
 
-enum transfer { TRANSFER_READ, TRANSFER_WRITE, TRANSFER_HANDSHAKE };
-
-/* Returns a positive number after progress, 0 if the operation would block, ERR_MORE at EOF, or another error. */
-static ssize_t try_transfer(struct client *c, enum transfer what, void *data, size_t len, struct err *e)
-{
-    if (what == TRANSFER_READ)
-        return transport_read(c->fd, c->tls, data, len, e);
-    if (what == TRANSFER_WRITE)
-        return transport_write(c->fd, c->tls, data, len, e);
-    return tls_handshake(c->tls, e);
-}
+enum transfer { TRANSFER_READ, TRANSFER_WRITE };
 
 /* Waits until the operation makes progress, and returns the number of bytes or an error. EOF is 0 for a read and ERR_IO
- * otherwise. OpenSSL may raise SIGPIPE, which is ignored only here, because it must still end `rollcall ls | head`. */
+ * otherwise. OpenSSL may raise SIGPIPE, which is ignored only around its calls, because it must still end
+ * `rollcall ls | head`. */
 static ssize_t transfer(struct client *c, enum transfer what, void *data, size_t len, struct err *e)
 {
     void (*on_pipe)(int) = signal(SIGPIPE, SIG_IGN);
     ssize_t n = 0;
     while (n == 0) {
-        n = try_transfer(c, what, data, len, e);
+        if (what == TRANSFER_READ)
+            n = transport_read(c->fd, c->tls, data, len, e);
+        else
+            n = transport_write(c->fd, c->tls, data, len, e);
         if (n != 0)
             break;
         bool wants_write = c->tls != NULL ? tls_wants_write(c->tls) : what == TRANSFER_WRITE;
-        n = wait_for(&c->wait, c->fd, wants_write ? POLLOUT : POLLIN, e);
+        struct pollfd fds[2] = {{.fd = c->fd, .events = wants_write ? POLLOUT : POLLIN}};
+        n = wait_for(&c->wait, fds, 1, e);
     }
     signal(SIGPIPE, on_pipe);
     if (n != ERR_MORE)
@@ -126,72 +122,122 @@ static int send_all(struct client *c, const struct buf *b, struct err *e)
 
 /* ── connecting ── */
 
-/* Connects a non-blocking socket, and waits for the result until the deadline. Returns 0 or ERR_IO. */
-static int connect_socket(int fd, const struct sockaddr *address, socklen_t len, struct client_wait *w, struct err *e)
+/* A connection that is being set up. The attempt_ functions do not wait. They return ERR_MORE until it is complete, and
+ * then 0 or an error. */
+struct attempt {
+    struct pollfd *socket; /* borrowed; the descriptor is -1 after a failure */
+    struct host_port to;   /* The host is "" for a Unix socket. */
+    struct addrinfo *addresses, *next_address;
+    struct tls_conn *tls;
+};
+
+static void attempt_close(struct attempt *a)
 {
-    int failure = 0;
-    socklen_t size = sizeof(failure);
-    if (connect(fd, address, len) == 0)
-        return 0;
-    if (errno != EINPROGRESS && errno != EINTR)
-        return err_set(e, ERR_IO, "%s", strerror(errno));
-    int rc = wait_for(w, fd, POLLOUT, e);
-    if (rc != 0)
-        return rc;
-    (void)getsockopt(fd, SOL_SOCKET, SO_ERROR, &failure, &size);
-    if (failure != 0)
-        return err_set(e, ERR_IO, "%s", strerror(failure));
-    return 0;
+    tls_close(a->tls);
+    a->tls = NULL;
+    if (a->socket->fd >= 0)
+        close(a->socket->fd);
+    a->socket->fd = -1;
 }
 
-/* Returns a non-blocking stream socket that is connected to the address, or ERR_IO. */
-static int connect_to(const struct sockaddr *address, socklen_t len, struct client_wait *w, struct err *e)
+static int attempt_fail(struct attempt *a, int error, struct err *e)
+{
+    attempt_close(a);
+    return err_set(e, ERR_IO, "%s", strerror(error));
+}
+
+static int attempt_connect(struct attempt *a, const struct sockaddr *address, socklen_t len, struct err *e)
 {
     int fd = socket(address->sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    *a->socket = (struct pollfd){.fd = fd, .events = POLLOUT};
     if (fd < 0)
-        return err_set(e, ERR_IO, "%s", strerror(errno));
-    int rc = connect_socket(fd, address, len, w, e);
-    if (rc == 0)
-        return fd;
-    close(fd);
+        return attempt_fail(a, errno, e);
+    if (connect(fd, address, len) == 0 || errno == EINPROGRESS || errno == EINTR)
+        return ERR_MORE;
+    return attempt_fail(a, errno, e);
+}
+
+/* Continues with the host's remaining addresses. Leaves `e` as it is if there are none. */
+static int attempt_next_address(struct attempt *a, struct err *e)
+{
+    int rc = ERR_IO;
+    for (; rc == ERR_IO && a->next_address != NULL; a->next_address = a->next_address->ai_next)
+        rc = attempt_connect(a, a->next_address->ai_addr, a->next_address->ai_addrlen, e);
     return rc;
 }
 
-/* Resolves the host and tries its addresses in order. Returns a connected descriptor with TCP_NODELAY, ERR_BADARG for
- * an invalid port, or ERR_IO. */
-static int connect_host(const char *host, const char *port, struct client_wait *w, struct err *e)
+/* Resolves the host, which may block. An invalid port is ERR_BADARG. */
+static int attempt_start_tcp(struct attempt *a, const char *host, const char *port, struct err *e)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV};
-    const int one = 1;
-    struct addrinfo *found;
-    int failure = getaddrinfo(host, port, &hints, &found);
+    int failure = getaddrinfo(host, port, &hints, &a->addresses);
     if (failure == EAI_SERVICE)
         return err_set(e, ERR_BADARG, "the port must be a number up to 65535");
     if (failure != 0)
         return err_set(e, ERR_IO, "%s", gai_strerror(failure));
-    int fd = ERR_IO;
-    for (struct addrinfo *at = found; at != NULL && fd < 0; at = at->ai_next)
-        fd = connect_to(at->ai_addr, at->ai_addrlen, w, e);
-    freeaddrinfo(found);
-    if (fd >= 0)
-        (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
-    return fd;
+    a->next_address = a->addresses;
+    return attempt_next_address(a, e);
 }
 
-int client_connect(const char *host, const char *port, uint32_t timeout_ms, struct err *e)
-{
-    struct client_wait w = {.deadline_ms = clock_mono_ms() + timeout_ms, .interrupt_fd = -1};
-    return connect_host(host, port, &w, e);
-}
-
-/* Returns a descriptor that is connected to the Unix socket, ERR_BADARG for an invalid path, or ERR_IO. */
-static int connect_unix(const char *path, struct client_wait *w, struct err *e)
+static int attempt_start_unix(struct attempt *a, const char *path, struct err *e)
 {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     if (path[0] == '\0' || strlen(path) >= sizeof(address.sun_path))
         return err_set(e, ERR_BADARG, "a Unix socket path must be 1 to %zu bytes long", sizeof(address.sun_path) - 1);
     strcpy(address.sun_path, path);
-    return connect_to((const struct sockaddr *)&address, sizeof(address), w, e);
+    return attempt_connect(a, (const struct sockaddr *)&address, sizeof(address), e);
+}
+
+static int attempt_handshake(struct attempt *a, struct err *e)
+{
+    ssize_t n = tls_handshake(a->tls, e);
+    if (n > 0)
+        return 0;
+    if (n == 0) {
+        a->socket->events = tls_wants_write(a->tls) ? POLLOUT : POLLIN;
+        return ERR_MORE;
+    }
+    return n == ERR_MORE ? ERR_IO : (int)n;
+}
+
+/* Call it when the socket is ready. Uses TLS unless `tls` is NULL or the server is a Unix socket. */
+static int attempt_continue(struct attempt *a, struct tls *tls, struct err *e)
+{
+    if (a->tls != NULL)
+        return attempt_handshake(a, e);
+    const int one = 1;
+    int failure = 0;
+    socklen_t size = sizeof(failure);
+    (void)getsockopt(a->socket->fd, SOL_SOCKET, SO_ERROR, &failure, &size);
+    if (failure != 0) {
+        (void)attempt_fail(a, failure, e);
+        return attempt_next_address(a, e);
+    }
+    (void)setsockopt(a->socket->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
+    if (tls == NULL || a->to.host[0] == '\0')
+        return 0;
+    if (tls_open(tls, a->socket->fd, a->to.host, &a->tls) != 0)
+        return err_set_code(e, ERR_NOMEM);
+    return attempt_handshake(a, e);
+}
+
+int client_connect(const char *host, const char *port, uint32_t timeout_ms, struct err *e)
+{
+    struct client_wait w = {.deadline_ms = clock_mono_ms() + timeout_ms, .interrupt_fd = -1};
+    struct pollfd fds[2] = {{.fd = -1}};
+    struct attempt a = {.socket = fds};
+    int rc = attempt_start_tcp(&a, host, port, e);
+    while (rc == ERR_MORE) {
+        rc = wait_for(&w, fds, 1, e);
+        if (rc == 0)
+            rc = attempt_continue(&a, NULL, e);
+    }
+    if (a.addresses != NULL)
+        freeaddrinfo(a.addresses);
+    if (rc == 0)
+        return fds[0].fd;
+    attempt_close(&a);
+    return rc;
 }
 
 /* Counts the entries of a comma-separated list. */
@@ -267,16 +313,15 @@ bool client_servers_are_among(const char *servers, const char *listed)
     return true;
 }
 
-/* Connects to "unix:/path", "/path" or a TCP address, and returns the descriptor or a negative error code. Sets `to`
- * unless the server is a Unix socket. */
-static int connect_server(const char *server, struct host_port *to, struct client_wait *w, struct err *e)
+/* Starts to connect to "unix:/path", "/path" or a TCP address. */
+static int attempt_start(struct attempt *a, const char *server, struct err *e)
 {
     const char *path = unix_path_of(server);
     if (path != NULL)
-        return connect_unix(path, w, e);
-    if (!split_server(server, to))
+        return attempt_start_unix(a, path, e);
+    if (!split_server(server, &a->to))
         return err_set(e, ERR_BADARG, "expected host:port, [v6]:port or unix:/path");
-    return connect_host(to->host, to->port, w, e);
+    return attempt_start_tcp(a, a->to.host, a->to.port, e);
 }
 
 /* ── connection lifecycle ── */
@@ -341,54 +386,92 @@ static int authenticate(struct client *c, struct err *e)
     return rc;
 }
 
-/* Sets up TLS on the connected socket and completes the handshake. Returns 0 or an error; the caller then closes the
- * connection. */
-static int start_tls(struct client *c, struct tls *tls, const char *host, struct err *e)
+/* The attempts of one client_open_transport. The arrays are indexed like the list of servers. */
+struct race {
+    struct attempt *attempts;
+    struct pollfd *sockets;
+    size_t n, n_open;
+    struct tls *tls;
+    bool has_begun_tls;
+};
+
+/* Continues the attempts whose sockets are ready. Gives the client the first connection that is complete. */
+static void race_continue(struct race *r, struct client *c, struct err *e)
 {
-    if (tls_open(tls, c->fd, host, &c->tls) != 0)
-        return err_set_code(e, ERR_NOMEM);
-    ssize_t n = transfer(c, TRANSFER_HANDSHAKE, NULL, 0, e);
-    return n < 0 ? (int)n : 0;
+    for (size_t i = 0; i < r->n && c->fd < 0; i++) {
+        struct attempt *a = &r->attempts[i];
+        if (a->socket->revents == 0)
+            continue;
+        int rc = attempt_continue(a, r->tls, e);
+        r->has_begun_tls |= a->tls != NULL;
+        if (rc == ERR_MORE)
+            continue;
+        if (rc == 0) {
+            c->server_index = i;
+            c->fd = a->socket->fd;
+            c->tls = a->tls;
+            a->socket->fd = -1;
+            a->tls = NULL;
+        }
+        attempt_close(a);
+        r->n_open--;
+    }
 }
 
-/* Connects the client to one server. Uses TLS unless `tls` is NULL or the server is a Unix socket. */
-static int open_one(struct client *c, const char *server, struct tls *tls, struct err *e)
+/* Tries each server once, starting with the current one. The next attempt starts when the latest has failed or has had
+ * its share of the timeout. Earlier ones continue meanwhile (as in RFC 8305), because their servers may only be slow.
+ * Returns 0, ERR_BADARG or ERR_IO, and leaves c->server_index at the server that is connected or was tried last. */
+static int race_run(struct race *r, struct client *c, struct err *e)
 {
-    struct host_port to = {.host = ""};
-    int fd = connect_server(server, &to, &c->wait, e);
-    if (fd < 0)
-        return fd;
-    c->fd = fd;
-    if (tls == NULL || to.host[0] == '\0')
-        return 0;
-    int rc = start_tls(c, tls, to.host, e);
-    if (rc == 0)
-        return 0;
-    client_close(c);
-    if (c->options->tls_note == NULL)
+    char server[SERVER_MAX];
+    size_t first = c->server_index;
+    for (size_t k = 0; k < r->n && c->fd < 0; k++) {
+        c->server_index = (first + k) % r->n;
+        struct attempt *latest = &r->attempts[c->server_index];
+        server_at(c->options->server, c->server_index, server);
+        int rc = attempt_start(latest, server, e);
+        if (rc == ERR_BADARG)
+            return rc;
+        if (rc == ERR_MORE)
+            r->n_open++;
+        bool is_last = k == r->n - 1;
+        c->wait = new_time_limit(c->options);
+        if (!is_last)
+            c->wait.deadline_ms = clock_mono_ms() + c->options->timeout_ms / r->n;
+        while (c->fd < 0) {
+            bool has_hope = is_last ? r->n_open > 0 : latest->socket->fd >= 0;
+            if (!has_hope || wait_for(&c->wait, r->sockets, r->n, e) != 0)
+                break;
+            race_continue(r, c, e);
+        }
+    }
+    return c->fd >= 0 ? 0 : ERR_IO;
+}
+
+/* Connects to any server, like race_run. */
+static int open_any(struct client *c, struct tls *tls, struct err *e)
+{
+    struct race r = {.n = client_server_count(c), .tls = tls};
+    r.attempts = xcalloc(r.n, sizeof(*r.attempts));
+    r.sockets = xcalloc(r.n + 1, sizeof(*r.sockets));
+    for (size_t i = 0; i < r.n; i++) {
+        r.sockets[i].fd = -1;
+        r.attempts[i].socket = &r.sockets[i];
+    }
+    void (*on_pipe)(int) = signal(SIGPIPE, SIG_IGN);
+    int rc = race_run(&r, c, e);
+    for (size_t i = 0; i < r.n; i++) {
+        attempt_close(&r.attempts[i]);
+        if (r.attempts[i].addresses != NULL)
+            freeaddrinfo(r.attempts[i].addresses);
+    }
+    signal(SIGPIPE, on_pipe);
+    free(r.attempts);
+    free(r.sockets);
+    if (rc == 0 || !r.has_begun_tls || c->options->tls_note == NULL)
         return rc;
     const struct err cause = *e;
     return err_set(e, rc, "%s; %s", cause.text, c->options->tls_note);
-}
-
-/* Tries each server once, starting with the current one, and divides the timeout equally among them. Stops at a
- * connection or an invalid address, and leaves c->server_index at that server. Returns 0 or the last error. */
-static int open_any(struct client *c, struct tls *tls, struct err *e)
-{
-    char server[SERVER_MAX];
-    size_t n = client_server_count(c);
-    int rc = ERR_IO;
-    for (size_t i = 0; i < n; i++) {
-        if (i > 0)
-            c->server_index = (c->server_index + 1) % n;
-        server_at(c->options->server, c->server_index, server);
-        c->wait = new_time_limit(c->options);
-        c->wait.deadline_ms = clock_mono_ms() + c->options->timeout_ms / n;
-        rc = open_one(c, server, tls, e);
-        if (rc == 0 || rc == ERR_BADARG)
-            break;
-    }
-    return rc;
 }
 
 /* Interprets the reply to HELLO. Returns 0 if the protocol version matches or a password is missing, ERR_UNAVAILABLE if

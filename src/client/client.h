@@ -24,7 +24,7 @@ struct client_options {
     const char *password_file; /* borrowed; NULL disables authentication */
     const char *tls_ca;        /* borrowed; implies has_tls; read again for each connection */
     bool has_tls;              /* does not apply to Unix sockets */
-    uint32_t timeout_ms;       /* timeout for connecting (to all servers combined) and for each reply */
+    uint32_t timeout_ms;       /* timeout for connecting to a server, and for each reply */
     int interrupt_fd;          /* once readable, limits waits to CLIENT_INTERRUPT_MS; -1 if unused */
     /* Additions to error messages; borrowed, or NULL. */
     const char *server_file; /* the file that lists `server`, for a failed connection */

@@ -137,6 +137,7 @@ void lease_client_init(struct lease_client *c, const struct lease_callbacks *cal
     *c = (struct lease_client){.callbacks = callbacks,
                                .settings = settings,
                                .options = *options,
+                               .timeout_ms = options->timeout_ms,
                                .backoff = backoff_new(),
                                .renew_ms = UINT64_MAX};
     list_init(&c->leases);
@@ -148,11 +149,13 @@ void lease_client_reload(struct lease_client *c)
     client_settings_reload(c->settings, &c->options);
 }
 
-/* A node that hangs must leave time for the next. */
+/* A node that hangs must leave time for the next. If all have failed, they may only be slow. */
 static void limit_timeout(struct lease_client *c)
 {
-    if (client_server_count(&c->client) > 1)
-        c->options.timeout_ms = (uint32_t)clock_earlier(c->options.timeout_ms, c->renew_ms);
+    size_t n_servers = client_server_count(&c->client);
+    c->options.timeout_ms = c->timeout_ms;
+    if (n_servers > 1 && c->n_unanswered < n_servers)
+        c->options.timeout_ms = (uint32_t)clock_earlier(c->timeout_ms, c->renew_ms);
 }
 
 int lease_client_open(struct lease_client *c, struct err *e)
@@ -161,7 +164,10 @@ int lease_client_open(struct lease_client *c, struct err *e)
         l->is_registered = false;
     c->due_ms = 0;
     limit_timeout(c);
-    return client_open(&c->client, e);
+    int rc = client_open(&c->client, e);
+    if (rc == ERR_IO)
+        c->n_unanswered = client_server_count(&c->client);
+    return rc;
 }
 
 /* Returns whether to leave the server after the round's trouble. A node that handles some requests is kept. The others
@@ -182,6 +188,11 @@ int lease_client_sync(struct lease_client *c, struct err *e)
         c->has_refusal = false;
     limit_timeout(c);
     int rc = run_round(&r, is_renewal, e);
+    bool was_prompt = clock_mono_ms() - started_ms < c->renew_ms / 2;
+    if (rc == ERR_IO)
+        c->n_unanswered++;
+    else if (is_renewal && was_prompt)
+        c->n_unanswered = 0;
     bool must_fail_over = rc != 0;
     if (rc == 0 && r.trouble.code != 0) {
         *e = r.trouble;

@@ -44,7 +44,9 @@ struct lease_client {
     struct backoff backoff;
     uint64_t due_ms;   /* clock_mono_ms of the next renewal or, without a connection, of the next attempt */
     uint64_t renew_ms; /* the interval that the shortest lease needs; UINT64_MAX at first, and the user may lower it */
-    bool has_refusal;  /* The server has refused a request since the latest renewal began. */
+    uint32_t timeout_ms; /* the upper limit of options.timeout_ms; the user may lower it */
+    size_t n_unanswered; /* servers that have failed to reply since the latest prompt renewal */
+    bool has_refusal;    /* The server has refused a request since the latest renewal began. */
 };
 
 /* Borrows `callbacks` and `settings`, and copies `options`. Does not connect. */

@@ -220,7 +220,7 @@ static void leave(struct uplink *u)
     empty->is_complete = true;
     leases_set_manifest(&u->leases, empty);
     u->server->options.interrupt_fd = -1;
-    u->server->options.timeout_ms = LEASE_EXIT_TIMEOUT_MS;
+    u->server->timeout_ms = LEASE_EXIT_TIMEOUT_MS;
     if (lease_client_sync_now(u->server, &e) != 0)
         log_event(LOG_LEVEL_WARN, "server_failed", "reason", e.text, "impact", "the leases are left to expire", NULL);
 }

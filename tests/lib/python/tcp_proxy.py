@@ -11,6 +11,8 @@ class TcpProxy:
         self.server, self.sockets = server, []
         self.is_blocked = False
         self.bytes_per_s = None  # Limits what each client sends.
+        self.delay_s = 0  # Delays the first data from the server on each connection.
+        self.slow_request = None  # If set, the delay applies to each request with this text instead.
         self.last_reply = b""  # The latest data from the server.
         self.held = None  # After hold(): what the clients have sent, by connection to the server.
         self.lock = threading.Lock()
@@ -79,7 +81,11 @@ class TcpProxy:
 
     def _copy(self, source, sink, is_from_client):
         try:
+            if not is_from_client and self.slow_request is None:
+                time.sleep(self.delay_s)
             while data := source.recv(4096):
+                if is_from_client and self.slow_request is not None and self.slow_request in data:
+                    time.sleep(self.delay_s)
                 if is_from_client and self.bytes_per_s is not None:
                     time.sleep(len(data) / self.bytes_per_s)
                 if not is_from_client:
