@@ -21,6 +21,7 @@
 #include <unistd.h>
 
 #include "api/resp/version.h"
+#include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/io/file.h"
 #include "base/minmax.h"
@@ -28,10 +29,13 @@
 #include "base/text/cstr.h"
 #include "base/text/host_port.h"
 #include "base/xalloc.h"
+#include "model/spec/spec.h"
 #include "platform/net/tls.h"
 
-#define PASSWORD_MAX 1024
-#define SERVER_MAX   (NI_MAXHOST + 16)
+#define PASSWORD_MAX   1024
+#define SERVER_MAX     (NI_MAXHOST + 16)
+#define ROUTE_PROBE_MS 100  /* What a dead server costs client_choose_server. */
+#define NEAR_US        5000 /* Round trips within a region differ by less. */
 
 /* ── waiting ── */
 
@@ -701,6 +705,62 @@ void client_local_address(const struct client *c, char out[CLIENT_ADDRESS_MAX])
 void client_server_address(const struct client *c, char out[CLIENT_ADDRESS_MAX])
 {
     address_of(c, getpeername, out);
+}
+
+/* How this host reaches a server. */
+struct route {
+    char local[CLIENT_ADDRESS_MAX];
+    uint32_t round_trip_us;
+    bool is_own_host;
+};
+
+/* Returns false if the server does not accept a connection at once. */
+static bool probe_route(const char *server, struct route *out)
+{
+    struct host_port to;
+    *out = (struct route){.is_own_host = unix_path_of(server) != NULL};
+    if (out->is_own_host)
+        return true;
+    if (!split_server(server, &to))
+        return false;
+    struct client probe = {.fd = client_connect(to.host, to.port, ROUTE_PROBE_MS, NULL)};
+    if (probe.fd < 0)
+        return false;
+    char remote[CLIENT_ADDRESS_MAX];
+    struct tcp_info info = {0};
+    socklen_t size = sizeof(info);
+    (void)getsockopt(probe.fd, IPPROTO_TCP, TCP_INFO, &info, &size);
+    client_local_address(&probe, out->local);
+    client_server_address(&probe, remote);
+    close(probe.fd);
+    out->round_trip_us = info.tcpi_rtt;
+    out->is_own_host = strcmp(out->local, remote) == 0 || host_is_loopback(remote);
+    return true;
+}
+
+void client_choose_server(struct client *c, size_t avoided)
+{
+    char server[SERVER_MAX];
+    struct route route, first = {.local = ""};
+    uint64_t best_score = 0;
+    for (size_t i = 0; i < client_server_count(c); i++) {
+        server_at(c->options->server, i, server);
+        if (i == avoided || !probe_route(server, &route))
+            continue;
+        if (route.is_own_host) {
+            c->server_index = i;
+            return;
+        }
+        if (first.local[0] == '\0')
+            first = route;
+        bool is_near = route.round_trip_us <= first.round_trip_us + NEAR_US;
+        bool has_same_address = strcmp(route.local, first.local) == 0;    /* The client may register it. */
+        uint64_t score = hash_bytes(route.local, strlen(route.local), i); /* rendezvous hashing */
+        if (is_near && has_same_address && score >= best_score) {
+            best_score = score;
+            c->server_index = i;
+        }
+    }
 }
 
 size_t client_list_request(const char *service, const char *argv[3])

@@ -59,6 +59,9 @@ int client_open(struct client *c, struct err *e) MUST_CHECK;
  * reachable server, with TLS if configured, and sends no request. Returns 0, ERR_BADARG, ERR_IO or another error. */
 int client_open_transport(struct client *c, struct err *e) MUST_CHECK;
 void client_close(struct client *c); /* the client can be reopened afterwards */
+/* Makes the next client_open start with a server on this host, or else spreads the hosts over the servers that are as
+ * near as the first one that is up. Skips the index `avoided`. Changes nothing if none is up. */
+void client_choose_server(struct client *c, size_t avoided);
 /* Closes the connection and makes the next client_open start with the following server. */
 void client_failover(struct client *c);
 /* Returns true if the connected server, and every node of its cluster, knows the feature. Repeats HELLO if the latest

@@ -138,6 +138,7 @@ void lease_client_init(struct lease_client *c, const struct lease_callbacks *cal
                                .settings = settings,
                                .options = *options,
                                .timeout_ms = options->timeout_ms,
+                               .used_index = SIZE_MAX,
                                .backoff = backoff_new(),
                                .renew_ms = UINT64_MAX};
     list_init(&c->leases);
@@ -158,13 +159,25 @@ static void limit_timeout(struct lease_client *c)
         c->options.timeout_ms = (uint32_t)clock_earlier(c->timeout_ms, c->renew_ms);
 }
 
+/* Chooses at the start, and after losing a server that has worked. Further attempts go through the list in order. If
+ * the first did too, a rolling restart would gather all clients at one server. */
+static void choose_server(struct lease_client *c)
+{
+    if (c->has_chosen || client_server_count(&c->client) == 1)
+        return;
+    bool has_failed_over = c->client.server_index != c->used_index;
+    client_choose_server(&c->client, has_failed_over ? c->used_index : SIZE_MAX);
+}
+
 int lease_client_open(struct lease_client *c, struct err *e)
 {
+    choose_server(c);
     LIST_FOR_EACH (struct lease, l, &c->leases, link)
         l->is_registered = false;
     c->due_ms = 0;
     limit_timeout(c);
     int rc = client_open(&c->client, e);
+    c->has_chosen = rc != ERR_IO; /* If no server has responded, the choice was blind. */
     if (rc == ERR_IO)
         c->n_unanswered = client_server_count(&c->client);
     return rc;
@@ -203,8 +216,11 @@ int lease_client_sync(struct lease_client *c, struct err *e)
         client_failover(&c->client);
     if (rc != 0)
         return rc;
-    if (is_renewal && (r.has_success || !c->has_refusal))
+    if (is_renewal && (r.has_success || !c->has_refusal)) {
         c->backoff.ms = 0;
+        c->used_index = c->client.server_index;
+        c->has_chosen = false;
+    }
     uint64_t next_ms = c->renew_ms == UINT64_MAX ? UINT64_MAX : started_ms + c->renew_ms;
     if (is_renewal || next_ms < c->due_ms) /* A new lease may be shorter than the others. */
         c->due_ms = next_ms;
@@ -222,6 +238,7 @@ void lease_client_back_off(struct lease_client *c)
 int lease_client_sync_now(struct lease_client *c, struct err *e)
 {
     size_t n_servers = client_server_count(&c->client);
+    c->has_chosen = true; /* Each server gets one attempt. */
     for (size_t n_left = c->client.fd >= 0 ? n_servers : n_servers - 1;; n_left--) {
         int rc = c->client.fd < 0 ? lease_client_open(c, e) : 0;
         if (rc != 0)

@@ -46,6 +46,8 @@ struct lease_client {
     uint64_t renew_ms; /* the interval that the shortest lease needs; UINT64_MAX at first, and the user may lower it */
     uint32_t timeout_ms; /* the upper limit of options.timeout_ms; the user may lower it */
     size_t n_unanswered; /* servers that have failed to reply since the latest prompt renewal */
+    size_t used_index;   /* the server of the latest successful renewal, or SIZE_MAX */
+    bool has_chosen;     /* client_choose_server has run since then. */
     bool has_refusal;    /* The server has refused a request since the latest renewal began. */
 };
 

@@ -4,11 +4,15 @@ import contextlib
 import socket
 import time
 
+import pytest
+
+import hosts
 from agent_site import put, wait_served
 from certificates import Authority, tls_options
 from cli_process import CliProcess
+from listing import listed
 from tcp_proxy import TcpProxy
-from waiting import sometimes
+from waiting import sometimes, wait_until
 
 WEB = {"name": "web", "address": "127.0.0.2", "port": 80}
 
@@ -69,3 +73,30 @@ def test_a_hung_server_costs_its_share_of_the_timeout(server, tmp_path):
                 assert cli.end() == 0
             return time.monotonic() - start < 2
         sometimes(is_quick)
+
+
+@pytest.fixture
+def network():
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    with contextlib.closing(hosts.Hosts(12)) as made:
+        yield made
+
+
+def test_hosts_spread_over_the_servers_and_prefer_their_own(network, server, start_agent, tmp_path):
+    servers = []
+    for host in network[:3]:
+        with host:
+            servers.append(server(registry=f"{host.address}:5380", options={"registry.insecure": "yes"}))
+    put(tmp_path / "services.d", "web.json", {"name": "web", "port": 80})
+    for host in network:
+        with host:
+            start_agent(servers, "--address", host.address)
+
+    def addresses(n):
+        with network[n]:
+            return {i["address"] for i in listed(servers[n], "web")}
+
+    wait_until(lambda: sum(len(addresses(n)) for n in range(3)) == len(network), what="all have registered")
+    for n in range(3):
+        assert network[n].address in addresses(n) and len(addresses(n)) > 1
