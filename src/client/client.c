@@ -341,7 +341,16 @@ void client_init(struct client *c, const struct client_options *options)
     c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .interrupt_fd = -1};
 }
 
-void client_close(struct client *c)
+/* While `is_on`, closing the socket discards what the server has not received, even if this process is killed. The
+ * kernel would otherwise retransmit it for minutes, and an old REPORT could follow a newer one. */
+static void set_reset_on_close(int fd, bool is_on)
+{
+    const struct linger linger = {.l_onoff = is_on};
+    (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &linger, sizeof(linger));
+}
+
+/* Closes the connection with a reset, which also tells a stalled server that nobody awaits its replies. */
+static void abandon(struct client *c)
 {
     void (*on_pipe)(int) = signal(SIGPIPE, SIG_IGN);
     tls_close(c->tls);
@@ -350,6 +359,13 @@ void client_close(struct client *c)
     if (c->fd >= 0)
         close(c->fd);
     c->fd = -1;
+}
+
+void client_close(struct client *c)
+{
+    if (c->fd >= 0)
+        set_reset_on_close(c->fd, false);
+    abandon(c);
 }
 
 size_t client_server_count(const struct client *c)
@@ -561,6 +577,7 @@ int client_open_transport(struct client *c, struct err *e)
                        c->options->server_file, cause.text);
     if (rc != 0)
         return err_set(e, rc, "cannot reach rollcalld at %s: %s", c->options->server, cause.text);
+    set_reset_on_close(c->fd, true);
     reply_source_init(&c->source, source_read, c);
     return 0;
 }
@@ -605,6 +622,7 @@ static int finish_io(struct client *c, int rc, const struct err *cause, struct e
     if (rc == 0)
         return 0;
     server_at(c->options->server, c->server_index, server);
+    abandon(c);
     client_failover(c);
     return err_set(e, rc, "rollcalld at %s: %s%s", server, cause->text, port_hint(c, server));
 }

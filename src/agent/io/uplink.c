@@ -52,19 +52,29 @@ struct uplink {
 
 /* ── the thread ── */
 
+static void take_manifest(struct uplink *u)
+{
+    pthread_mutex_lock(&u->lock);
+    struct manifest *m = u->inbox.manifest;
+    u->inbox.manifest = NULL;
+    u->taken.facts_version = u->inbox.facts_version;
+    u->taken.shares_files = u->inbox.shares_files;
+    pthread_mutex_unlock(&u->lock);
+    if (m == NULL)
+        return;
+    leases_set_manifest(&u->leases, m);
+    u->has_news = true;
+}
+
 static void take_inbox(struct uplink *u)
 {
     eventfd_t count;
     (void)eventfd_read(u->wake_fd, &count);
     pthread_mutex_lock(&u->lock);
     u->taken = u->inbox;
-    u->inbox.manifest = NULL;
     u->inbox.must_reload = false;
     pthread_mutex_unlock(&u->lock);
-    if (u->taken.manifest == NULL)
-        return;
-    leases_set_manifest(&u->leases, u->taken.manifest);
-    u->has_news = true;
+    take_manifest(u);
 }
 
 static void publish_facts(struct uplink *u)
@@ -183,6 +193,7 @@ static int step(struct uplink *u, struct err *e)
         return rc;
     }
     publish_facts(u);
+    take_manifest(u); /* Connecting may have taken seconds, and the old results must not be reported. */
     bool is_renewal = clock_mono_ms() >= u->server->due_ms;
     if (!has_current_manifest(u) || (!is_renewal && !u->has_news))
         return 0;

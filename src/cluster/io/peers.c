@@ -206,6 +206,8 @@ static void disconnect(struct peer *peer)
     ev_io_stop(peer->peers->options.loop, &peer->io);
     tls_close(peer->tls);
     peer->tls = NULL;
+    const struct linger reset = {.l_onoff = 1}; /* A REPORT that has failed must not be retransmitted later. */
+    (void)setsockopt(peer->io.fd, SOL_SOCKET, SO_LINGER, &reset, sizeof(reset));
     close(peer->io.fd);
     buf_fini(&peer->in);
     buf_fini(&peer->out);

@@ -3,6 +3,8 @@
  * Complete requests run directly from the read buffer, without copying. A write becomes a core event and reserves its
  * place among the replies. Any other command replies at once. A request that must wait stays in the buffer, and is
  * parsed again later. */
+#include <poll.h>
+
 #include "base/log.h"
 #include "api/resp/io/server_private.h"
 
@@ -164,6 +166,14 @@ static void update_watchers(struct conn *c)
     }
 }
 
+/* Returns true if the client has reset its TCP connection. Linux still delivers the requests that it had sent. */
+static bool is_abandoned(const struct conn *c)
+{
+    struct pollfd socket = {.fd = c->io.fd};
+
+    return c->client.address_len > 0 && poll(&socket, 1, 0) > 0;
+}
+
 /* Runs one command, which is NULL if unknown, and acts on its outcome: submits its event, starts its task, or
  * queues its reply. After a reply, also updates the connection's state for QUIT, a changed watch or a long listing. */
 static void run_request(struct conn *c, const struct command *cmd, const struct resp_request *rq)
@@ -181,6 +191,11 @@ static void run_request(struct conn *c, const struct command *cmd, const struct 
     call.reply = conn_writer(c, out);
     c->server->counts.requests++;
     outcome = command_run(cmd, &call);
+    if (outcome == COMMAND_EVENT && call.event.type == EVENT_REPORT && is_abandoned(c)) {
+        command_event_release(&call.event); /* The client may have sent a newer result to another node. */
+        conn_abort(c);
+        return;
+    }
     if (outcome == COMMAND_EVENT) {
         c->has_written = true;
         run_event(c, &call.event);

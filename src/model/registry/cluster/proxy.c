@@ -31,9 +31,10 @@
 #include "model/registry/write/op.h"
 #include "model/registry/write/start.h"
 
-#define TRIES_MAX    5
-#define HOLD_DOWN_MS 60000 /* Minimum time from a takeover until failing probes cause the next one. */
-#define WAIT_MS      5000  /* Maximum queueing time of a request. By then the client has probably timed out. */
+#define TRIES_MAX      5
+#define HOLD_DOWN_MS   60000 /* Minimum time from a takeover until failing probes cause the next one. */
+#define REPORT_WAIT_MS 2000  /* An agent sends newer results to another node after 2.5 s. */
+#define WAIT_MS        5000  /* Maximum queueing time of a request. By then the client has probably timed out. */
 
 static const char paused_message[] = "this node has lost contact with the cluster; try again, or use another node";
 static const char sync_failed_message[] =
@@ -156,9 +157,11 @@ static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effe
     return 0;
 }
 
+/* The owner's queue keeps reports in order. At another node, a newer one can overtake them. */
 static bool has_waited_too_long(const struct op *op, uint64_t now_ms)
 {
-    return now_ms - op->since_ms > WAIT_MS;
+    bool may_be_overtaken = op->cause == OP_REPORT && op->entry->pub.owner != NULL;
+    return now_ms - op->since_ms > (may_be_overtaken ? REPORT_WAIT_MS : WAIT_MS);
 }
 
 /* Starts a request while this node has lost contact with the cluster. The first attempt of a recent REPORT for another
