@@ -14,6 +14,9 @@
 #define CHECK_PATIENCE_MS 27000
 #define FAILING_MAX_S     31 /* Longer failures are all alike. */
 
+/* How long an agent has to repeat its claim to a tag that another instance has gained. It reports every 2.5 s. */
+#define CHECK_CONTEST_MS 3500
+
 /* What a failed probe says about its target. */
 enum failure_kind {
     FAILURE_NONE,    /* Nothing has failed, or a REPORT has not said how. */

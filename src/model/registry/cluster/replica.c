@@ -54,7 +54,7 @@ static void update_spec(struct registry *r, const struct replica_update *c, uint
     if (c->starts_lease) {
         entry_install(r, e, c->rec->spec, c->checks, now_ms);
     } else if (c->kind == CHANGE_TAGS) {
-        check_tags_install(r, e, c->rec->spec);
+        check_tags_install(r, e, c->rec->spec, now_ms);
     } else if (c->kind != CHANGE_STATE) {
         entry_set_spec(r, e, c->rec->spec);
         resolved_spec_changed(r, e, r->dead_spec);

@@ -8,6 +8,7 @@
 
 #include "base/must.h"
 #include "model/registry/entry.h"
+#include "model/registry/lease/timer.h"
 #include "model/registry/private.h"
 #include "model/registry/write/op.h"
 
@@ -53,9 +54,34 @@ int check_tags_prepare(struct registry *r, struct op *op, const char *granted, u
     return spec_with_check_tags(e->pub.spec, tags, &op->spec);
 }
 
-void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *spec)
+/* Gives the agents of the tag's other holders CHECK_CONTEST_MS to report it again. Every node sees the gain, and
+ * handles the holders that it owns. The scheduler does the same for the checks that the server runs. */
+static void contest_tag(struct registry *r, const struct entry *gainer, const char *tag, uint64_t now_ms)
+{
+    char text[CHECK_SPEC_TEXT_MAX];
+    LIST_FOR_EACH (struct instance, i, &gainer->pub.service->ordered, link) {
+        if (i == &gainer->pub || i->owner != NULL)
+            continue;
+        for (size_t k = 0; k < instance_n_checks(i); k++) {
+            const struct check_spec *check = &i->checks->specs[k];
+            struct check_state *c = &i->checks->states[k];
+            bool is_agents_claim = check->is_delegated && check->has_tag && c->status == CHECK_PASSING;
+            if (!is_agents_claim || c->expiry_ms <= now_ms + CHECK_CONTEST_MS)
+                continue;
+            if (!label_equal(check_tag(check, text), tag))
+                continue;
+            c->expiry_ms = now_ms + CHECK_CONTEST_MS;
+            entry_arm(r, entry_of(i), now_ms);
+        }
+    }
+}
+
+void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *spec, uint64_t now_ms)
 {
     must(r->dead_spec == NULL);
+    for (size_t k = spec_n_registered_tags(spec); k < spec->n_tags; k++)
+        if (!spec_has_check_tag(e->pub.spec, spec->more->tags[k]))
+            contest_tag(r, e, spec->more->tags[k], now_ms);
     entry_set_spec(r, e, spec);
 }
 

@@ -51,12 +51,14 @@ void lease_renew(struct registry *r, struct entry *e, bool is_shortened, uint64_
 
 /* ── after a pause of this node ── */
 
-/* Gives each TTL check at least half of its duration from the end of the pause. */
+/* Gives each TTL check at least half of its duration from the end of the pause. A delegated one expires only if its
+ * tag is contested. */
 static void extend_ttl_checks(struct registry *r, struct entry *e)
 {
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
         struct check_state *c = &e->pub.checks->states[i];
-        uint64_t earliest_ms = r->resumed_ms + e->pub.checks->specs[i].interval_ms / 2;
+        const struct check_spec *spec = &e->pub.checks->specs[i];
+        uint64_t earliest_ms = r->resumed_ms + (spec->is_delegated ? CHECK_CONTEST_MS : spec->interval_ms / 2);
         if (c->expiry_ms < earliest_ms)
             c->expiry_ms = earliest_ms;
     }

@@ -226,7 +226,7 @@ static void change_state(struct registry *r, const struct op *op, uint64_t revis
     if (!has_new_state && !has_new_tags)
         return;
     if (has_new_tags)
-        check_tags_install(r, e, op->spec);
+        check_tags_install(r, e, op->spec, now_ms);
     e->pub.drains = op->drains;
     entry_set_state(r, e, op->state);
     revision_advance(r, revision);
