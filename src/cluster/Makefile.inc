@@ -15,6 +15,8 @@ libcluster_a_SOURCES = \
 	src/cluster/health/health.h \
 	src/cluster/health/overlay.c \
 	src/cluster/health/overlay.h \
+	src/cluster/health/silent_clients.c \
+	src/cluster/health/silent_clients.h \
 	src/cluster/health/stand_in.c \
 	src/cluster/health/stand_in.h \
 	src/cluster/membership/copies.c \

@@ -35,6 +35,7 @@ enum peer_kind {
     PEER_WATCH,      /* requests the events from the etcd revision `value` on */
     PEER_RANGE,      /* requests the keys from `id` on, at the etcd revision `value` (0 for the latest) */
     PEER_RELAYED,    /* the part `id` of the response to the request `serial`, at the offset `value` */
+    PEER_HEARD,      /* the sender has refused a renewal of the instance, because it lacks etcd */
     PEER_KINDS
 };
 

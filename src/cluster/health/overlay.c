@@ -1,5 +1,6 @@
 /* A periodic scan of the registry gives each instance the state that this node has the best evidence for. That comes
- * from the node's own probes (stand_in.h), or from the owner, which reports the results that it cannot write.
+ * from the node's own probes (stand_in.h), from the owner, which reports the results that it cannot write, or
+ * from the silence of the client (silent_clients.h).
  *
  * A report is void once the replica has a newer write of its instance. Reports are repeated every REFRESH_MS, which
  * also repairs allocation failures. No scan runs while etcd and all nodes are healthy. */
@@ -9,6 +10,7 @@
 
 #include "base/minmax.h"
 #include "cluster/health/confirm.h"
+#include "cluster/health/silent_clients.h"
 #include "cluster/health/stand_in.h"
 #include "cluster/store/record.h"
 #include "control/core/core.h"
@@ -48,6 +50,7 @@ struct overlay {
     struct registry *registry;
     struct map reports;
     struct stand_ins stand_ins;
+    struct silent_clients clients;
     uint64_t paused_since_ms; /* Since when the store has been paused, or 0 if it is not. */
     uint64_t settled_ms;      /* When owners and adopters will have written the results of the latest outage. */
     uint64_t scan_ms;         /* When the next scan is due. */
@@ -72,7 +75,7 @@ struct overlay *overlay_new(const struct shared_health_deps *deps)
     o->ctx = deps->ctx;
     o->registry = core_deps(deps->core)->registry;
     stand_ins_init(&o->stand_ins, &o->deps);
-    if (map_init(&o->reports) != 0) {
+    if (map_init(&o->reports) != 0 || silent_clients_init(&o->clients, &o->deps) != 0) {
         overlay_free(o);
         return NULL;
     }
@@ -89,6 +92,7 @@ void overlay_free(struct overlay *o)
         free(r);
     map_fini(&o->reports);
     stand_ins_fini(&o->stand_ins);
+    silent_clients_fini(&o->clients);
     free(o);
 }
 
@@ -144,7 +148,7 @@ static struct finding local_finding(const struct overlay *o, struct instance *i)
         if (c->status != CHECK_CRITICAL || !has_reached_target || i->checks->specs[k].has_tag)
             continue;
         f.kind = c->kind;
-        f.is_doubtful = i->owner != NULL && !c->has_succeeded;
+        f.is_doubtful = i->owner != NULL && !c->has_succeeded && !i->checks->specs[k].is_delegated;
     }
     return f;
 }
@@ -204,7 +208,12 @@ static void record_report(struct overlay *o, const struct proxy_request *q, bool
 
 void overlay_receive(struct overlay *o, const struct proxy_request *q)
 {
-    if (registry_find(o->registry, q->service, q->id) != NULL)
+    const struct instance *i = registry_find(o->registry, q->service, q->id);
+    if (i == NULL)
+        return;
+    if (q->kind == PEER_HEARD)
+        silent_clients_receive(&o->clients, i);
+    else
         record_report(o, q, false);
 }
 
@@ -284,9 +293,9 @@ static struct finding host_finding(const struct overlay *o, const struct instanc
     return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .is_fast = !is_long_silent};
 }
 
-/* Returns the best evidence of the instance's health: the loss of its address, the silence of its host, the report of
+/* Returns the best evidence of the checks' results: the loss of its address, the silence of its host, the report of
  * an owner that still repeats it, this node's own probes, or an older report. */
-static struct finding best_finding(const struct overlay *o, struct instance *i)
+static struct finding checked_finding(const struct overlay *o, struct instance *i)
 {
     if (instance_has_lost_address(i, i->spec))
         return local_finding(o, i);
@@ -304,6 +313,19 @@ static struct finding best_finding(const struct overlay *o, struct instance *i)
     if (stands_in && !is_repeated)
         return local_finding(o, i);
     return reported;
+}
+
+/* Returns the best evidence of the instance's health. A silent client counts like an overdue renewal. */
+static struct finding best_finding(const struct overlay *o, struct instance *i)
+{
+    const struct finding f = checked_finding(o, i);
+    enum client_activity client = silent_clients_verdict(&o->clients, i);
+    if (client == CLIENT_SILENT && f.status != CHECK_CRITICAL)
+        return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .is_fast = true};
+    bool has_only_renewals = !spec_is_bound(i->spec) && !spec_has_health_check(i->spec, NULL);
+    if (client == CLIENT_HEARD && has_only_renewals)
+        return (struct finding){.status = CHECK_PASSING};
+    return f;
 }
 
 /* Returns true if the service still has an instance to serve once all findings are applied. A fast failure (an adaptive
@@ -424,6 +446,7 @@ static void start_scan(struct overlay *o)
     o->has_effects_to_undo = false;
     o->is_isolated = heartbeat_is_isolated(o->deps.membership);
     stand_ins_begin_scan(&o->stand_ins, lacks_etcd(o), now_ms < o->settled_ms);
+    silent_clients_begin_scan(&o->clients, lacks_etcd(o), now_ms < o->settled_ms);
     o->is_refresh = now_ms >= o->refresh_ms;
     if (!o->is_refresh)
         return;
@@ -452,6 +475,7 @@ static void visit(struct overlay *o, struct instance *i)
     bool has_finding = instance_n_checks(i) > 0 || instance_has_lost_address(i, i->spec);
     if (has_finding && is_judged_here(o, i))
         announce(o, i);
+    silent_clients_update(&o->clients, i);
     apply_finding(o, i);
 }
 

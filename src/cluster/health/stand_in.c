@@ -111,7 +111,8 @@ static bool is_bound_here(const struct stand_ins *s, const struct instance *i)
 }
 
 /* Returns the rate at which this node would probe the instance, or 0 if it has no check that this node can run. A
- * script or a host-bound check would test something else here, and a TTL check has nothing to probe. */
+ * script or a host-bound check would test something else here, and a TTL check has nothing to probe. An
+ * agent's check costs next to nothing: during an outage, it only receives the reports that reach this node. */
 static uint64_t probe_rate(const struct stand_ins *s, const struct instance *i)
 {
     const struct check_spec *specs = i->service->policy.check;
@@ -131,6 +132,8 @@ static uint64_t probe_rate(const struct stand_ins *s, const struct instance *i)
             return 0;
         if (specs[k].type != CHECK_TTL)
             rate += 1 + RATE_PERIOD_MS / MAX(specs[k].interval_ms, s->min_interval_ms);
+        else if (specs[k].is_delegated && s->is_settling)
+            rate += 1;
     }
     return rate;
 }

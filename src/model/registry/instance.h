@@ -106,9 +106,10 @@ struct instance {
     enum instance_state overlaid : 4; /* The stored state under an overlay or a host drain, otherwise STATE_NONE. */
     unsigned drains : 2;              /* enum drain */
     bool is_host_drained : 1, has_override : 1;
-    bool has_passed : 1;    /* Has been healthy since it was registered or last in STATE_STARTING. */
-    bool is_failed : 1;     /* Was served until its checks failed or its lease expired. */
-    bool is_unresolved : 1; /* Not served, because this node has no address for its host name. */
+    bool has_passed : 1;          /* Has been healthy since it was registered or last in STATE_STARTING. */
+    bool is_failed : 1;           /* Was served until its checks failed or its lease expired. */
+    bool is_unresolved : 1;       /* Not served, because this node has no address for its host name. */
+    bool has_refused_renewal : 1; /* See instance_take_refused_renewal. */
 };
 
 static inline uint16_t instance_n_checks(const struct instance *i) /* Counts the health checks in i->checks. */
@@ -155,6 +156,8 @@ enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms);
 /* Returns whether another node may take over an instance with local checks: it has no session, and no recent
  * takeover. */
 bool instance_is_movable(struct instance *i, uint64_t now_ms);
+/* Returns whether this node, while paused, has refused a renewal of the instance since the previous call. */
+bool instance_take_refused_renewal(struct instance *i);
 /* Lists the check tags that the local checks indicate, like spec_check_tags. Returns `out`. */
 char *instance_checked_tags(const struct instance *i, char out[CHECK_TAGS_SIZE]);
 
@@ -189,6 +192,8 @@ bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind);
 uint32_t instance_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind);
 /* Returns the timeout of a probe that repeats a failed one. It is short only if a failure would just move traffic. */
 uint32_t instance_retry_timeout_ms(const struct instance *i, const struct check_spec *check);
+/* Returns whether the DNS name of a registered tag or a check tag would be empty without the instance. */
+bool instance_is_last_with_any_tag(const struct instance *i);
 /* Returns whether the instance fails only by the fast rule (instance_may_fail_fast): it has a critical health check or
  * an overdue renewal, and every critical one is adaptive and has failed for less than about 30 s. If so, *kind is
  * FAILURE_REFUSED if any of them was refused, and otherwise FAILURE_TIMEOUT. */

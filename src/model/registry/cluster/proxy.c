@@ -164,6 +164,26 @@ static bool has_waited_too_long(const struct op *op, uint64_t now_ms)
     return now_ms - op->since_ms > (may_be_overtaken ? REPORT_WAIT_MS : WAIT_MS);
 }
 
+/* Notes that the client of a registered instance is alive, if the request shows that. Its successor counts too. */
+static void note_refused_renewal(const struct op *op, uint64_t now_ms)
+{
+    struct entry *e = op->entry;
+    bool renews = op->cause == OP_RENEW && !holder_is_superseded(e, op->holder);
+    bool registers = op->cause == OP_REGISTER && spec_same_endpoint(e->pub.spec, op->spec);
+    if (!renews && !registers)
+        return;
+    e->pub.has_refused_renewal = true;
+    if (instance_is_overdue(&e->pub))
+        (void)overdue_restart(e, now_ms); /* The caller rearms the timer. */
+}
+
+bool instance_take_refused_renewal(struct instance *i)
+{
+    bool has_refused = i->has_refused_renewal;
+    i->has_refused_renewal = false;
+    return has_refused;
+}
+
 /* Starts a request while this node has lost contact with the cluster. The first attempt of a recent REPORT for another
  * node's instance is proxied to that node. Everything else is rejected, but a REPORT first updates any local TTL
  * checks, so that this node's DNS responses can follow it. It is not acknowledged, because another node may have
@@ -171,6 +191,8 @@ static bool has_waited_too_long(const struct op *op, uint64_t now_ms)
 static int start_paused(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     const struct entry *e = op->entry;
+    if (entry_is_registered(e))
+        note_refused_renewal(op, now_ms);
     if (op->cause != OP_REPORT || !entry_is_registered(e))
         return reject(r, op, ERR_UNAVAILABLE, paused_message, out);
     bool is_first_attempt = !op->is_proxied && op->n_tries == 0;

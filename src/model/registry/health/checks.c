@@ -167,9 +167,10 @@ enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms)
     const struct entry *e = entry_of(i);
     if (i->drains != 0 || i->state == STATE_LOST)
         return i->state;
-    if (i->owner != NULL) { /* This node only stands in, so it receives neither reports nor renewals. */
+    if (i->owner != NULL) { /* This node only stands in, so it acknowledges no renewals. */
         bool may_be_overdue = instance_stored_state(i) == STATE_CRITICAL && renew_timeout_ms(i->spec) > 0;
-        if (may_be_overdue)
+        bool awaits_reports = !spec_is_checked_by_server(i->spec, NULL) && spec_has_health_check(i->spec, NULL);
+        if (may_be_overdue && !awaits_reports)
             return STATE_CRITICAL;
         return health_state(i->checks);
     }

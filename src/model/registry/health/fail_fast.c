@@ -54,16 +54,21 @@ static bool has_other_holder(const struct instance *i, const char *tag, int *n_s
     return false;
 }
 
-/* Returns whether the DNS name of a registered tag would be empty without the instance. */
-static bool is_last_with_a_tag(const struct instance *i)
+/* Returns whether the DNS name of one of the instance's first `n_tags` tags would be empty without it. */
+static bool is_last_with_a_tag(const struct instance *i, size_t n_tags)
 {
     int n_steps = TAG_SEARCH_STEPS;
-    for (size_t k = 0; k < spec_n_registered_tags(i->spec); k++) {
+    for (size_t k = 0; k < n_tags; k++) {
         const char *tag = i->spec->more->tags[k];
         if (tag_is_name(tag) && !has_other_holder(i, tag, &n_steps))
             return true;
     }
     return false;
+}
+
+bool instance_is_last_with_any_tag(const struct instance *i)
+{
+    return is_last_with_a_tag(i, i->spec->n_tags);
 }
 
 uint32_t instance_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind)
@@ -72,7 +77,7 @@ uint32_t instance_patience_ms(const struct instance *i, const struct check_spec 
         return 0;
     if (!service_has_margin(i->service, 1, kind))
         return CHECK_PATIENCE_MS;
-    if (kind == FAILURE_TIMEOUT && is_last_with_a_tag(i))
+    if (kind == FAILURE_TIMEOUT && is_last_with_a_tag(i, spec_n_registered_tags(i->spec)))
         return CHECK_DEFAULT_TIMEOUT_MS;
     return 0;
 }

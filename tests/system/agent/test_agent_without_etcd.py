@@ -1,0 +1,73 @@
+"""DNS follows the agents and `run` while etcd is down, and the outage itself removes nothing."""
+
+import contextlib
+import json
+import signal
+
+from agent_process import server_list
+from agent_site import listener, port_of, put, served
+from cli_process import CliProcess
+from ports import free_port
+from waiting import stays, wait_until
+
+
+def kill_etcd(c):
+    c.etcd.members[0].kill()
+    for node in c.running():
+        wait_until(lambda: node.redis_unix().info("cluster")["fresh"] == 0, what="the node has lost etcd")
+
+
+def test_the_last_node_follows_the_reports(cluster, start_agent, tmp_path):
+    """It keeps the last instance of a service for about 30 s, as an owner would."""
+    c = cluster(nodes=3)
+    stable, crashing, recovering = ports = [free_port() for _ in range(3)]
+    web = [{"address": f"127.0.0.{n + 2}", "port": port, "check": f"tcp://127.0.0.1:{port}"}
+           for n, port in enumerate(ports)]
+    put(tmp_path / "services.d", "all.json", json.dumps({"services": {"web": web, "last": [web[1]]}}))
+    with listener(stable), listener(crashing) as backend:
+        start_agent(c.nodes).wait_log("status=critical")
+        c.wait_answer("web", ["127.0.0.2", "127.0.0.3"])
+        c.wait_answer("last", ["127.0.0.3"])
+        c.etcd.members[0].kill()
+        c[0].kill()
+        c[1].kill()
+        backend.close()
+        c.wait_answer("web", ["127.0.0.2"], deadline=30)
+        with listener(recovering):
+            c.wait_answer("web", ["127.0.0.2", "127.0.0.4"], deadline=30)
+        assert served(c[2], "last") == ["127.0.0.3"]
+
+
+def test_only_the_instances_of_a_dead_host_leave(cluster, start_agent, tmp_path):
+    """The live clients know one node, or all. At the end, most clients are silent, and everything is served."""
+    c = cluster(nodes=3)
+
+    def agent(servers, address, *services):
+        put(tmp_path / address, "all.json", [{"name": "web", "port": 80}, *services])
+        return start_agent(servers, "--address", address, "--services", tmp_path / address)
+
+    def is_served(service, *hosts):
+        return all(served(node, service) == [f"127.0.0.{n}" for n in hosts] for node in c.nodes)
+
+    with listener() as sock, contextlib.ExitStack() as stack:
+        def run(address):
+            words = ("run", "--service", "run", "--address", address, "--port", port_of(sock), "--wait-port", 0)
+            cli = stack.enter_context(CliProcess(c[0], *words, "--", "sleep", 100, registry=server_list(c.nodes)))
+            stack.callback(cli.terminate)
+            stack.callback(cli.signal, signal.SIGCONT)
+            return cli
+
+        dead = [agent(c.nodes, "127.0.0.2", {"name": "db", "port": 80, "tags": ["primary"]},
+                      {"name": "pair", "port": 80}, {"name": "pair", "id": "b", "address": "127.0.0.9", "port": 80}),
+                run("127.0.0.2")]
+        live = [agent(c.nodes, "127.0.0.3", {"name": "db", "port": 80}), agent(c[1], "127.0.0.4"), run("127.0.0.3")]
+        wait_until(lambda: is_served("web", 2, 3, 4) and is_served("run", 2, 3) and is_served("pair", 2, 9))
+        kill_etcd(c)
+        for client in dead:
+            client.signal(signal.SIGSTOP)
+        wait_until(lambda: is_served("web", 3, 4) and is_served("run", 3), 30, "the dead host has left")
+        stays(lambda: is_served("web", 3, 4) and is_served("run", 3) and is_served("db", 2, 3), 2)
+        assert [len(served(node, "pair")) for node in c.nodes] == [1, 1, 1]
+
+        live[0].signal(signal.SIGSTOP)
+        wait_until(lambda: is_served("web", 2, 3, 4) and is_served("run", 2, 3), 30, "silence no longer counts")
