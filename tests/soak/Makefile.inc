@@ -2,6 +2,7 @@
 # for options. Without SOAK, the system tests that are marked `soak` run first; `make soak-system` runs only those.
 EXTRA_DIST += \
 	tests/soak/RESULTS.md \
+	tests/soak/drill \
 	tests/soak/run
 
 .PHONY: soak soak-system
@@ -10,6 +11,22 @@ soak-system: rollcalld rollcall $(check_DATA)
 soak: rollcalld rollcall tests/lib/fakes/libfault_disk.so
 	test -n "$(SOAK)" || $(MAKE) $(AM_MAKEFLAGS) soak-system
 	$(srcdir)/tests/soak/run --build $(abs_builddir) --results $(srcdir)/tests/soak/RESULTS.md $(SOAK)
+
+# The recommended layout under ordinary life and faults, judged from the application's side. Example:
+# `make drill DRILL_SCHEDULES=1 DRILL_STEPS="deploy block_all_hosts" DRILL_BUILD=old-release`.
+DRILL_SCHEDULES = 30
+DRILL_SEED = 1
+DRILL_AT_ONCE = 5
+DRILL_BUILD = $(abs_builddir)
+.PHONY: drill
+drill: rollcalld rollcall rollcall-agent
+	$(srcdir)/tests/soak/drill --programs "$(DRILL_BUILD)" --schedules $(DRILL_SCHEDULES) --seed $(DRILL_SEED) \
+		--at-once $(DRILL_AT_ONCE) $(DRILL_STEPS)
+
+clean-local: clean-drill
+.PHONY: clean-drill
+clean-drill:
+	rm -rf drill-logs
 
 # LD_PRELOAD library that injects disk faults. It is built without sanitizers because it loads before their runtime.
 # The prefix "lib" prevents Python from importing it in place of fault_disk.py in an in-tree build.

@@ -55,12 +55,12 @@ def reject_probes(c, n):
     return add_route(c.hosts[n], "unreachable", cluster_backends.NETWORK)
 
 
-def add_rule(host, rule):
-    """Filters the host's outgoing packets with nftables."""
+def add_rule(host, rule, hook="output", sets=""):
+    """Filters the host's packets with nftables. `sets` declares the sets that the rule uses."""
     def nft(command):
         with host:
             Tool("nft").accepts(command)
-    nft(f"table inet fault {{ chain output {{ type filter hook output priority 0; {rule}; }}; }}")
+    nft(f"table inet fault {{ {sets} chain {hook} {{ type filter hook {hook} priority 0; {rule}; }}; }}")
     return lambda: nft("delete table inet fault")
 
 

@@ -21,10 +21,11 @@ import time
 
 import cluster_checker
 import cluster_judge
+import hosts
 import rollcall_server
+import tools
 from cluster_clients import Querier, History, Renewer, Link, Writer, instances, register_steady
 from etcd_server import Etcd
-from hosts import PREFIX, Hosts
 from rollcall_server import Server, ServerError
 from waiting import wait_until
 
@@ -130,10 +131,10 @@ class Node:
 
 
 class Cluster:
-    def __init__(self, store="etcd", count=NODES, options=None, etcd_args=()):
-        self.hosts = Hosts(count + 1)
+    def __init__(self, store="etcd", count=NODES, options=None, etcd_args=(), etcd_tls=None):
+        self.hosts = hosts.Hosts(count + 1)
         *servers, self.backend_host = self.hosts
-        self.etcd = Etcd(args=etcd_args, hosts=servers) if store == "etcd" else None
+        self.etcd = Etcd(args=etcd_args, tls=etcd_tls, hosts=servers) if store == "etcd" else None
         self.nodes = [Node(host, {**self.options(store, host), **(options or {})}) for host in servers]
 
     def endpoints(self, host):
@@ -385,10 +386,20 @@ def run_schedule(args):
             "verification seconds": round(time.monotonic() - begin, 1), "plan": plan}
 
 
+def skip_reason():
+    for program in ("etcd", "nft"):
+        if tools.find(program) is None:
+            return f"{program} is not installed, nor unpacked below ROLLCALL_TEST_TOOLS"
+    return hosts.skip_reason(uses_prefix=True)
+
+
 def run(seed, seconds, *more, timeout=300, script=__file__):
+    return run_script(script, seed, ["--seconds", str(seconds), *more], timeout)
+
+
+def run_script(script, seed, arguments, timeout):
     """Runs one schedule in a subprocess and returns its result."""
-    command = [*PREFIX, sys.executable, "-B", os.path.realpath(script), "--seed", str(seed),
-               "--seconds", str(seconds), *more]
+    command = [*hosts.PREFIX, sys.executable, "-B", os.path.realpath(script), "--seed", str(seed), *arguments]
     try:
         done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, check=False)
     except subprocess.TimeoutExpired:

@@ -13,7 +13,7 @@ import cluster_failures
 import cluster_faults
 import cluster_judge
 import hosts
-import tools
+from cluster_faults import skip_reason
 
 SCHEDULES = int(os.environ.get("ROLLCALL_SCHEDULES", "6"))
 SEED = int(os.environ.get("ROLLCALL_SEED", random.SystemRandom().randrange(1 << 32)))
@@ -22,13 +22,6 @@ CONCURRENCY = 2
 TIMEOUT_S = 150  # per schedule
 FAILURE_KINDS = (("backends", "peers", "wan"), ("outage", "no etcd"),
                  ("node", "host", "isolated", "pair", "member", "restore"))
-
-
-def skip_reason():
-    for program in ("etcd", "nft"):
-        if tools.find(program) is None:
-            return f"{program} is not installed, nor unpacked below ROLLCALL_TEST_TOOLS"
-    return hosts.skip_reason(uses_prefix=True)
 
 
 @pytest.fixture(scope="module")

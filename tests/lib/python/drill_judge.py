@@ -1,0 +1,96 @@
+"""The judges of the drill. Each takes a Record and returns Findings. None reads a server's state or log."""
+
+from collections import namedtuple
+from dataclasses import dataclass, field
+from itertools import groupby
+
+SAMPLE_S = 0.5
+MARGIN_S = 1.5  # added to every documented time, for the sampling and a busy machine
+RETURN_S = 3    # A backend that starts, recovers or is promoted is served within this time.
+
+# working: {name: addresses that accepted a request}. answers: {name: {server: addresses}}, for the servers that
+# responded with something other than a failure.
+Sample = namedtuple("Sample", "at working answers")
+# Allows DNS to have a dead address for a name or, if `address` is None, to have no working one.
+Allowance = namedtuple("Allowance", "name address begin end")
+Finding = namedtuple("Finding", "kind name begin seconds is_violation text")
+
+OUTAGE, DEAD_ADDRESS = "without a working address", "with a dead address"
+
+
+@dataclass
+class Record:
+    samples: list = field(default_factory=list)
+    allowances: list = field(default_factory=list)
+    events: list = field(default_factory=list)  # (time, what the schedule did)
+
+    def allows(self, name, address, at):
+        return any(a.begin - MARGIN_S <= at <= a.end + MARGIN_S
+                   for a in self.allowances if (a.name, a.address) == (name, address))
+
+    def periods(self, applies):
+        """Returns the times of each run of consecutive samples to which the predicate applies."""
+        return [[sample.at for sample in run] for is_true, run in groupby(self.samples, applies) if is_true]
+
+
+def findings(record, kind, name, address, applies):
+    for times in record.periods(applies):
+        seconds = len(times) * SAMPLE_S
+        excess_s = SAMPLE_S * sum(not record.allows(name, address, at) for at in times)
+        what = f"had the dead address {address}" if address else "had no working address"
+        yield Finding(kind, name, times[0], seconds, excess_s > 0,
+                      f"{name} {what} for {seconds} s, of which {excess_s} s were not allowed")
+
+
+def is_unusable(sample, name):
+    """A client may ask any server that responds, so one useless answer is enough."""
+    answers = sample.answers[name].values()
+    return not answers or any(addresses.isdisjoint(sample.working[name]) for addresses in answers)
+
+
+def judge_outages(record):
+    """Finds the periods in which a backend had been working for RETURN_S, but DNS had no working address."""
+    for name in record.samples[0].working:
+        due = set()
+        for address in set().union(*(sample.working[name] for sample in record.samples)):
+            for times in record.periods(lambda sample: address in sample.working[name]):
+                due.update(at for at in times if at > times[0] + RETURN_S + MARGIN_S)
+        yield from findings(record, OUTAGE, name, None, lambda sample: sample.at in due and is_unusable(sample, name))
+
+
+def dead_addresses(sample, name):
+    return set().union(*sample.answers[name].values()) - sample.working[name]
+
+
+def judge_dead_addresses(record):
+    """Finds the periods in which some server returned an address that did not accept requests."""
+    for name in record.samples[0].working:
+        for address in sorted(set().union(*(dead_addresses(sample, name) for sample in record.samples))):
+            yield from findings(record, DEAD_ADDRESS, name, address,
+                                lambda sample: address in dead_addresses(sample, name))
+
+
+JUDGES = (judge_outages, judge_dead_addresses)
+
+
+def judge(record):
+    return sorted((finding for each in JUDGES for finding in each(record)), key=lambda finding: finding.begin)
+
+
+def describe(sample, name):
+    def listed(addresses):
+        return " ".join(sorted(addresses)) or "none"
+    answers = {server: listed(addresses) for server, addresses in sample.answers[name].items()}
+    if len(set(answers.values())) == 1:
+        answers = {"DNS": answers.popitem()[1]}
+    text = "; ".join(f"{source}: {addresses}" for source, addresses in answers.items())
+    return f"    {name} works at {listed(sample.working[name])}; {text or 'no server responds'}"
+
+
+def timeline(record, names, begin, end):
+    """Returns lines with the events and each change of the names, in seconds from `begin`."""
+    lines = [(at, text) for at, text in record.events if begin <= at < end]
+    samples = [sample for sample in record.samples if begin <= sample.at < end]
+    for name in names:
+        lines += [(next(run).at, text) for text, run in groupby(samples, lambda sample: describe(sample, name))]
+    return [f"{at - begin:6.1f}  {text}" for at, text in sorted(lines)]

@@ -1,0 +1,304 @@
+"""The steps of the drill. Each starts with a healthy Site, draws its victims from site.rng, and repairs what it broke.
+
+A step that kills a backend tells the judges how long the guides let its address stay in DNS. A fault lasts longer than
+the lease and than those times, so the sleeps are the durations of faults."""
+
+import contextlib
+import json
+import signal
+import time
+
+import cluster_failures
+import cluster_faults
+from certificates import reload
+from cluster_faults import HEALING_S, NODES, PORT
+from drill_site import SERVICES, Instance
+
+# From health-checks.md, cluster-failures.md and application-hosts.md.
+EXIT_S = 0.5      # The process dies, and it has an HTTP check or is the child of `rollcall run`.
+PROBED_S = 8      # The host dies, and the servers run the check.
+SILENT_S = 13     # The host dies, and the servers have no check.
+LAST_S = 40       # Less than half of the service would remain.
+PROMOTION_S = 6   # The primary's host freezes, and a replica is promoted.
+DRAIN_WAIT_S = 5  # `rollcall run` waits for cached responses to expire.
+LEASE_SLACK_S = 3
+
+FAULT_S = 45
+RECONNECT_S = 15  # Clients and servers have found each other again after this time.
+
+
+def is_spare(instance):
+    return instance.service.count > 1
+
+
+def dead_host_s(instance):
+    if not is_spare(instance):
+        return LAST_S
+    return PROBED_S if instance.service.client == "run" and instance.service.has_check else SILENT_S
+
+
+def crash(site, instance, allowed_s):
+    site.note(f"{instance} crashes")
+    site.allow(instance.names, instance.address, allowed_s)
+    instance.signal_backend(signal.SIGKILL)
+    instance.process.wait()
+
+
+def recover(site, instance):
+    site.note(f"{instance} starts")
+    instance.start()
+
+
+def disconnect(site, host, allowed_s):
+    """`allowed_s` maps an instance to the time for which it may stay in DNS."""
+    site.note(f"{host.address} stops responding")
+    for instance in site.select(host=host):
+        site.allow(instance.names, instance.address, allowed_s(instance))
+    site.hosts.cut(host.network.number)
+
+
+def power_off(site, host, allowed_s):
+    disconnect(site, host, allowed_s)
+    host.agent.kill()
+    for instance in site.select(host=host):
+        instance.kill()
+
+
+def restart_server(site, node):
+    site.note(f"{node.name} restarts")
+    node.end()
+    node.start()
+    node.wait(HEALING_S)
+
+
+def restart_servers(site):
+    for node in site.nodes:
+        restart_server(site, node)
+        time.sleep(2)
+
+
+@contextlib.contextmanager
+def filtered(site, what, rule, sets=""):
+    """Filters the packets that arrive at the servers."""
+    site.note(f"begin: {what}")
+    undo = [cluster_failures.add_rule(node.host, rule, "input", sets) for node in site.nodes]
+    yield
+    site.note(f"end: {what}")
+    for step in undo:
+        step()
+
+
+def blocked(site, hosts):
+    addresses = ", ".join(host.address for host in hosts)
+    rule = f"ip saddr {{ {addresses} }} tcp dport {PORT} drop"
+    return filtered(site, f"port {PORT} is blocked for {addresses}", rule)
+
+
+# ── ordinary life ──
+
+def deploy(site):
+    """Replaces the instances of a service one by one, each with a new one on a free host."""
+    service = site.rng.choice([s for s in SERVICES if s.tag != "primary"])
+    for old in site.select(service=service):
+        taken = [instance.host for instance in site.select(service=service)]
+        new = Instance(service, site.rng.choice([h for h in site.applications if h not in taken]), old.has_tag)
+        site.instances.append(new)
+        recover(site, new)
+        site.wait_served([new], 30)
+        site.note(f"{old} stops")
+        old.retire()
+        site.instances.remove(old)
+
+
+def reboot(site):
+    """`rollcall run` drains even the last instance of a service, which then works for a while without being served."""
+    host = site.rng.choice(site.applications)
+    site.note(f"{host.address} shuts down")
+    host.agent.stop(signal.SIGINT)
+    for instance in site.select(host=host):
+        if instance.service.client == "run" and not is_spare(instance):
+            site.allow(instance.names, None, DRAIN_WAIT_S)
+        instance.process.terminate()
+    for instance in site.select(host=host):
+        instance.process.wait()
+    site.hosts.cut(host.network.number)
+    time.sleep(site.rng.uniform(3, 10))
+    site.boot(host)
+
+
+def slow_backends(site):
+    site.note("all backends take 1 s for each response")
+    flags = [instance.state_path.with_suffix(".slow") for instance in site.instances]
+    for flag in flags:
+        flag.touch()
+    time.sleep(10)
+    for flag in flags:
+        flag.unlink()
+
+
+def crash_backend(site):
+    """Nothing notices the crash of a daemon whose service file has no check, so that is left out."""
+    instance = site.rng.choice(site.select(client="run") + site.select(client="agent", has_check=True))
+    allowed_s = EXIT_S if is_spare(instance) or instance.service.client == "run" else LAST_S
+    crash(site, instance, allowed_s)
+    time.sleep(allowed_s + 5)
+    recover(site, instance)
+
+
+def restart_a_server(site):
+    restart_server(site, site.rng.choice(site.nodes))
+    time.sleep(5)
+
+
+def restart_agent(site):
+    host = site.rng.choice(site.applications)
+    site.note(f"the agent of {host.address} restarts")
+    host.agent.stop()
+    host.start_agent()
+
+
+def lose_host(site):
+    host = site.rng.choice(site.applications)
+    power_off(site, host, dead_host_s)
+    time.sleep(FAULT_S)
+    site.boot(host)
+
+
+# ── faults ──
+
+def block_one_host(site):
+    needed = [instance for instance in site.instances if instance.has_tag or not is_spare(instance)]
+    with blocked(site, [site.rng.choice(needed).host]):
+        time.sleep(FAULT_S)
+
+
+def block_all_hosts(site):
+    """A server restarts meanwhile, and a backend crashes."""
+    instance = site.rng.choice(site.select(client="agent", has_check=True))
+    with blocked(site, site.applications):
+        time.sleep(FAULT_S)
+        restart_server(site, site.rng.choice(site.nodes))
+        time.sleep(5)
+        crash(site, instance, SILENT_S)
+        time.sleep(SILENT_S + 5)
+    time.sleep(RECONNECT_S)
+    recover(site, instance)
+
+
+def expire_certificates(site):
+    """Open connections outlast a certificate, and a reload rejects an expired one, so the servers restart."""
+    def issue(days):
+        site.note(f"the servers' certificates are valid for {days} days")
+        for node in site.nodes:
+            site.credentials.ca.issue(site.directory / node.name, f"IP:{node.address},IP:127.0.0.1", days,
+                                      usage="serverAuth")
+    issue(0)
+    restart_servers(site)
+    time.sleep(FAULT_S + 10)
+    issue(365)
+    for node in site.nodes:
+        reload(node.server)
+
+
+def cut_off_drained(site):
+    """The drained backend is in maintenance: its port is open and its check passes, but it accepts no requests."""
+    instance = site.rng.choice([i for i in site.select(has_tag=False) if is_spare(i)])
+    target = instance.service.name, f"{instance.address}:{instance.service.port}"
+    site.admin("drain", "--wait", *target)
+    instance.accept([])
+    with blocked(site, [instance.host]):
+        time.sleep(FAULT_S)
+    time.sleep(RECONNECT_S)
+    instance.accept(instance.names)
+    site.admin("drain", "--off", *target)
+
+
+def slow_handshakes(site):
+    """Drops the data of each connection's first second, so that a handshake takes about 1.7 s. The restarts make all
+    clients connect again, and the deployment shows that they can register."""
+    young = "set young { type ipv4_addr . inet_service; flags dynamic, timeout; timeout 1s; };"
+    addresses = ", ".join(host.address for host in site.applications)
+    match = f"ip saddr {{ {addresses} }} tcp dport {PORT}"
+    rule = (f"{match} tcp flags syn add @young {{ ip saddr . tcp sport }}; "
+            f"{match} ip length > 100 ip saddr . tcp sport @young drop")
+    with filtered(site, "TLS handshakes are slow", rule, young):
+        restart_servers(site)
+        time.sleep(FAULT_S)
+        deploy(site)
+
+
+def stall_backends(site):
+    """The half of a service that stays in DNS is chosen regardless of tags, so a tag's name may be empty."""
+    site.note("all backends stall for 8 s")
+    site.allow([name for instance in site.instances for name in instance.names[1:]], None, 8 + 3)
+    for instance in site.instances:
+        instance.signal_backend(signal.SIGSTOP)
+    time.sleep(8)
+    for instance in site.instances:
+        instance.signal_backend(signal.SIGCONT)
+
+
+def lose_two_servers(site):
+    """One instance recovers and the other crashes while only the survivor can learn of it."""
+    first, second = site.rng.sample(site.select(name="web"), 2)
+    crash(site, first, EXIT_S)
+    time.sleep(3)
+    victims = site.rng.sample(range(NODES), 2)
+    site.note(f"the hosts of nodes {victims} lose power")
+    power_on = [cluster_failures.power_off(site, n) for n in victims]
+    time.sleep(RECONNECT_S)
+    recover(site, first)
+    time.sleep(5)
+    crash(site, second, EXIT_S)
+    time.sleep(15)
+    recover(site, second)
+    time.sleep(5)
+    site.note("the servers boot")
+    for step in power_on:
+        step()
+    time.sleep(RECONNECT_S)
+
+
+def lose_host_without_etcd(site):
+    """A server without etcd keeps the last instance of a service after timeouts."""
+    site.note("etcd dies")
+    start_etcd = cluster_failures.everywhere(cluster_faults.kill_member)(site, 0)
+    time.sleep(5)
+    host = site.rng.choice(site.applications)
+    power_off(site, host, lambda instance: LAST_S if is_spare(instance) else FAULT_S + RECONNECT_S + 2)
+    time.sleep(FAULT_S)
+    site.note("etcd starts")
+    start_etcd()
+    time.sleep(RECONNECT_S)
+    site.boot(host)
+
+
+def freeze_primary(site):
+    """The primary's host stops responding, a replica is promoted, and the old primary returns as a replica."""
+    [old] = site.select(name="db", has_tag=True)
+    new = site.rng.choice(site.select(name="db", has_tag=False))
+    disconnect(site, old.host, lambda instance: PROMOTION_S if instance is old else dead_host_s(instance))
+    site.allow(["db"], old.address, SILENT_S)
+    site.note(f"{new} is promoted")
+    new.set_role(True)
+    time.sleep(16)
+    old.set_role(False)
+    time.sleep(4)
+    site.note(f"{old} returns as a replica")
+    site.hosts.plug(old.host.network.number)
+    time.sleep(RECONNECT_S)
+
+
+def overwrite_instance(site):
+    """Another token registers an agent's ID with a dead address and a lease of 10 s."""
+    instance = site.rng.choice(site.select(name="cache"))
+    [row] = [row for row in json.loads(site.admin("ls", "cache", "--json")) if instance.address in row.values()]
+    site.allow(["cache"], site.client_host.address, 10 + LEASE_SLACK_S)
+    site.admin("register", "cache", site.client_host.address, "80", "--id", row["id"], "--ttl", "10s")
+    time.sleep(20)
+
+
+ORDINARY = (deploy, reboot, slow_backends, crash_backend, restart_a_server, restart_agent, lose_host)
+FAULTS = (block_one_host, block_all_hosts, expire_certificates, cut_off_drained, slow_handshakes, stall_backends,
+          lose_two_servers, lose_host_without_etcd, freeze_primary, overwrite_instance)
+STEPS = {step.__name__: step for step in ORDINARY + FAULTS}

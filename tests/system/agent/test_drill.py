@@ -1,0 +1,67 @@
+"""Runs one short schedule of the drill, and tests its judges with invented records. See docs/design/testing.md."""
+
+import os
+
+import pytest
+
+import cluster_faults
+import drill
+from drill_judge import DEAD_ADDRESS, OUTAGE, SAMPLE_S, Allowance, Record, Sample, judge
+
+# The schedule of `make check`. drill_steps.py has all steps.
+STEPS = ["deploy", "reboot", "restart_a_server", "restart_agent", "slow_backends"]
+
+
+@pytest.mark.extended
+@pytest.mark.seconds(600)
+def test_short_schedule_keeps_every_service_reachable(tmp_path):
+    if reason := cluster_faults.skip_reason():
+        pytest.skip(reason)
+    violations = drill.run(int(os.environ["ROLLCALL_SEED"]), STEPS, tmp_path)["violations"]
+    if violations:
+        pytest.fail("\n".join(violations), pytrace=False)
+
+
+def record_of(*phases, allowances=()):
+    """Each phase is (seconds, working addresses, the answer of each server that responds). An address is a letter."""
+    record = Record(allowances=list(allowances))
+    for seconds, working, answers in phases:
+        for _ in range(int(seconds / SAMPLE_S)):
+            by_server = {f"node{n}": set(answer) for n, answer in enumerate(answers)}
+            record.samples.append(Sample(len(record.samples) * SAMPLE_S, {"web": set(working)}, {"web": by_server}))
+    return record
+
+
+HEALTHY = (10, "ab", ["ab", "ab"])
+
+
+@pytest.mark.parametrize("phases, allowances, expected", [
+    ([(5, "ab", ["a", "b"])], [], []),
+    ([(5, "ab", ["ab"])], [], []),
+    ([(0.5, "ab", ["ab", ""])], [], [(OUTAGE, 0.5, True)]),
+    ([(5, "ab", [])], [], [(OUTAGE, 5, True)]),
+    ([(5, "ab", ["", ""])], [Allowance("web", None, 10, 15)], [(OUTAGE, 5, False)]),
+    ([(5, "", ["", ""]), (4, "a", ["", ""])], [], []),
+    ([(5, "", ["", ""]), (7, "a", ["", ""])], [], [(OUTAGE, 2, True)]),
+    ([(5, "a", ["b", "b"])], [Allowance("web", "b", 10, 15)], [(OUTAGE, 5, True), (DEAD_ADDRESS, 5, False)]),
+    ([(9, "a", ["a", "ab"])], [Allowance("web", "b", 10, 15)], [(DEAD_ADDRESS, 9, True)]),
+    ([(5, "a", ["ab", "ab"])], [Allowance("web", "a", 10, 15)], [(DEAD_ADDRESS, 5, True)]),
+    ([(9, "a", ["a", "a"]), (1, "a", ["ab", "a"])], [Allowance("web", "b", 10, 15)], [(DEAD_ADDRESS, 1, True)]),
+], ids=["one address is enough", "a dead server", "one empty answer", "no server responds", "an allowed outage",
+        "a prompt return", "a late return", "only a dead address", "a late removal", "another address's allowance",
+        "a dead address returns"])
+def test_judges(phases, allowances, expected):
+    findings = judge(record_of(HEALTHY, *phases, allowances=allowances))
+    assert [(finding.kind, finding.seconds, finding.is_violation) for finding in findings] == expected
+
+
+def test_failure_names_the_seed_and_the_step_and_has_a_timeline():
+    record = record_of(HEALTHY, (1, "ab", ["ab", "ab"]), (2, "ab", ["ab", ""]))
+    record.events.append((10, "the port is blocked"))
+    [violation] = drill.report(7, ["deploy", "block_one_host"], [0, 10], None, record)["violations"]
+    assert [" ".join(line.split()) for line in violation.splitlines()] == [
+        "seed 7, step 2 (block_one_host):",
+        "web had no working address for 2.0 s, of which 2.0 s were not allowed",
+        "0.0 web works at a b; DNS: a b",
+        "0.0 the port is blocked",
+        "1.0 web works at a b; node0: a b; node1: none"]
