@@ -161,8 +161,7 @@ static void start_waiting(struct hold *h)
 {
     if (list_is_empty(&h->held) || ev_is_active(&h->wait))
         return;
-    ev_now_update(loop_of(h));
-    timer_restart(loop_of(h), &h->wait, (double)h->wait_ms / 1e3);
+    timer_restart_from_now(loop_of(h), &h->wait, h->wait_ms);
 }
 
 int hold_add_socket(struct hold *h, int fd)
