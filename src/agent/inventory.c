@@ -374,6 +374,8 @@ static void fill_reports(const struct inventory *v, const struct local_instance 
     for (size_t k = 0; checks != NULL && k < checks->n; k++) {
         const struct check_state *state = &checks->states[k];
         struct manifest_report *report = &item->reports[local_stated_index(i, k)];
+        if (state->is_inconclusive) /* Without reports, the instance keeps its tag until another one gains it. */
+            continue;
         set_report(report, reported_status(state), state->output);
         report->public_len = state->public_len;
         if (report->status == CHECK_CRITICAL)

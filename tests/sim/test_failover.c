@@ -27,6 +27,7 @@ struct backend {
     enum fault fault;
     uint64_t fault_ms, repair_ms;
     uint64_t left_ms, returned_ms; /* when the instance last left DNS and returned, or 0 */
+    uint64_t untagged_ms;          /* when it last lost a check tag, or 0 */
     uint64_t endpoint;
     bool is_connected, closes_idle;
     uint32_t work_ms, round_trip_ms; /* Each response takes both. */
@@ -64,6 +65,8 @@ static void record_change(const struct effect *x)
         b->left_ms = f.now_ms;
         f.n_removals++;
     }
+    if (x->u.change.kind == CHANGE_TAGS && x->u.change.new_spec->n_tags == 0)
+        b->untagged_ms = f.now_ms;
     if (x->u.change.service->n_served < f.fewest_served)
         f.fewest_served = x->u.change.service->n_served;
 }
@@ -548,6 +551,36 @@ static void only_the_last_instance_with_a_tag_is_waited_for(void **state)
     }
 }
 
+static void last_holder_of_a_check_tag_has_ten_seconds(void **state)
+{
+    static const struct {
+        enum fault fault;
+        uint64_t min_ms, max_ms;
+    } rows[] = {
+        {HANG, 10 * SECOND, 14 * SECOND}, {DROP, 10 * SECOND, 14 * SECOND}, {CRASH, 1, 300}, {ERROR_STATUS, 1, 2500}};
+    for (unsigned seed = 0; seed < RUNS; seed++) {
+        const struct backend *b = &f.backends[0];
+        begin(seed, 1, HTTP " tag=primary");
+        inject(0, HANG, 9500);
+        run(20 * SECOND);
+        assert_int_equal(b->untagged_ms, 0);
+        inject(0, rows[seed % 4].fault, FOREVER);
+        run(20 * SECOND);
+        assert_in_range(b->untagged_ms - b->fault_ms, rows[seed % 4].min_ms, rows[seed % 4].max_ms);
+    }
+}
+
+static void one_holder_of_a_check_tag_outlasts_a_pause(void **state)
+{
+    for (unsigned seed = 0; seed < 10 * RUNS; seed++) { /* In a few runs, both time out before either write. */
+        begin(seed, 2, HTTP " tag=replica");
+        inject(0, HANG, 8 * SECOND);
+        inject(1, HANG, 8 * SECOND);
+        run(7900);
+        assert_int_equal((f.backends[0].untagged_ms != 0) + (f.backends[1].untagged_ms != 0), 1);
+    }
+}
+
 static void interval_follows_the_work(void **state)
 {
     static const struct {
@@ -627,6 +660,8 @@ int main(void)
         TEST(pause_changes_no_timing),
         TEST(last_instance_with_a_tag_has_ten_seconds),
         TEST(only_the_last_instance_with_a_tag_is_waited_for),
+        TEST(last_holder_of_a_check_tag_has_ten_seconds),
+        TEST(one_holder_of_a_check_tag_outlasts_a_pause),
         TEST(interval_follows_the_work),
         TEST(crash_of_a_costly_target_is_noticed_at_once),
         TEST(rate_limit_slows_the_probes_for_an_hour),

@@ -48,8 +48,9 @@ static bool is_kept_despite_failures(const struct instance *i)
     for (size_t k = 0; k < instance_n_checks(i); k++) {
         const struct check_spec *spec = &i->checks->specs[k];
         const struct check_state *c = &i->checks->states[k];
-        bool is_adaptive = spec->is_adaptive || c->is_provisional;
-        if (is_adaptive && c->fall > 0 && instance_patience_ms(i, spec, c->kind) > 0)
+        if (spec->has_tag || !check_is_adaptive(c, spec))
+            continue;
+        if (c->fall > 0 && instance_patience_ms(i, spec, c->kind) > 0)
             return true;
     }
     return false;

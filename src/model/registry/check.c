@@ -67,6 +67,9 @@ static void count_result(struct check_state *c, const struct check_result *resul
     c->kind = result->kind;
     c->timeout = result->timeout;
     c->is_provisional = result->is_provisional;
+    c->is_inconclusive = result->is_inconclusive;
+    if (result->status == CHECK_PASSING)
+        c->is_contested = false;
     if (result->status != CHECK_CRITICAL) {
         c->fall = c->failing_s = 0;
         c->is_assumed = false;
@@ -91,8 +94,10 @@ bool check_step(struct check_state *c, const struct check_spec *spec, const stru
     bool has_results = c->rise > 0 || c->fall > 0;
     bool has_only_initial_status = c->is_assumed && !has_results;
     count_result(c, result, now_ms);
+    bool is_tolerated = result->is_provisional && result->duration_ms < result->patience_ms;
+    bool keeps_tag = result->is_inconclusive && c->status == CHECK_PASSING && !c->is_contested;
     enum check_status next;
-    if (result->is_provisional && result->duration_ms < result->patience_ms)
+    if (is_tolerated || keeps_tag)
         next = c->status;
     else if (result->is_immediate || has_only_initial_status || c->status == CHECK_NONE)
         next = result->status;
@@ -113,8 +118,7 @@ bool check_step(struct check_state *c, const struct check_spec *spec, const stru
 
 bool check_has_failed_fast(const struct check_state *c, const struct check_spec *spec, uint64_t now_ms)
 {
-    bool is_adaptive = spec->is_adaptive || c->is_provisional;
-    if (!is_adaptive || c->status != CHECK_CRITICAL || c->fall == 0)
+    if (!check_is_adaptive(c, spec) || c->status != CHECK_CRITICAL || c->fall == 0)
         return false;
     if (c->is_assumed) /* Its first result has decided, whether or not the service could spare the instance. */
         return false;

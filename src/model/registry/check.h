@@ -73,6 +73,8 @@ struct check_state {
     bool has_succeeded : 1;         /* A probe from this node has succeeded at least once. */
     bool is_assumed : 1;            /* The check began with its `initial=` status, and has had no success since. */
     bool is_provisional : 1;        /* Of the latest report; see struct check_report. */
+    bool is_inconclusive : 1;       /* Of the latest result; see struct check_result. */
+    bool is_contested : 1;          /* Another instance has gained the check's tag since its latest success. */
     unsigned failing_s : 5;         /* How long the failures had lasted at the latest result, up to FAILING_MAX_S. */
     unsigned public_len : 10;       /* Of `output`; see struct check_output. */
     uint16_t rise, fall;            /* Current number of consecutive successes and failures. */
@@ -87,6 +89,7 @@ _Static_assert(CHECK_OUTPUT_MAX <= 1 << 10, "check_state.public_len has 10 bits"
 struct check_result {
     enum check_status status; /* Not CHECK_NONE. */
     bool is_immediate;        /* A REPORT or an expired TTL check, to which no threshold applies. */
+    bool is_inconclusive;     /* A tag check warns of HTTP status 429, which says nothing about the target's role. */
     enum failure_kind kind;
     /* The remaining members matter only for a failure of an adaptive check. */
     bool is_provisional; /* See struct check_report. */
@@ -100,9 +103,17 @@ struct check_result {
  * or to changes between passing and warning. With mode=consul, `rise` also applies between passing and warning.
  *
  * An adaptive check repeats a failed probe at once, so the count alone says little. Its timeouts must also last for
- * about 4 s, and any failure must last for `patience_ms`. */
+ * about 4 s, and any failure must last for `patience_ms`.
+ *
+ * An inconclusive result leaves a passing check as it is, unless its tag is contested. */
 bool check_step(struct check_state *c, const struct check_spec *spec, const struct check_result *result,
                 uint64_t now_ms);
+
+/* Returns whether the check has adaptive timing, here or at the agent that has reported its latest failure. */
+static inline bool check_is_adaptive(const struct check_state *c, const struct check_spec *spec)
+{
+    return spec->is_adaptive || c->is_provisional;
+}
 
 /* Returns whether an adaptive check, here or at an agent, is critical although it has been failing for less than
  * CHECK_PATIENCE_MS. Returns false for any other check. */

@@ -187,8 +187,8 @@ enum answer_mode service_answer_mode(const struct service *s);
  * a network fault can cause them at every instance. It is always true for an instance that is unhealthy or already
  * leaving. */
 bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind);
-/* Returns how long failures of an adaptive check must last before they take the instance out of DNS: CHECK_PATIENCE_MS
- * unless it may fail fast, CHECK_DEFAULT_TIMEOUT_MS for timeouts of the last instance with a registered tag, or 0. */
+/* Returns how long failures of an adaptive check must last before it becomes critical: CHECK_PATIENCE_MS
+ * unless it may fail fast, CHECK_DEFAULT_TIMEOUT_MS for timeouts of the last instance with a tag, or 0. */
 uint32_t instance_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind);
 /* Returns the timeout of a probe that repeats a failed one. It is short only if a failure would just move traffic. */
 uint32_t instance_retry_timeout_ms(const struct instance *i, const struct check_spec *check);

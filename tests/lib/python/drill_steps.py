@@ -228,9 +228,7 @@ def slow_handshakes(site):
 
 
 def stall_backends(site):
-    """The half of a service that stays in DNS is chosen regardless of tags, so a tag's name may be empty."""
     site.note("all backends stall for 8 s")
-    site.allow([name for instance in site.instances for name in instance.names[1:]], None, 8 + 3)
     for instance in site.instances:
         instance.signal_backend(signal.SIGSTOP)
     time.sleep(8)

@@ -6,6 +6,7 @@
  * renewal. */
 #include "model/registry/health/check_tags.h"
 
+#include "base/minmax.h"
 #include "base/must.h"
 #include "model/registry/entry.h"
 #include "model/registry/lease/timer.h"
@@ -54,8 +55,21 @@ int check_tags_prepare(struct registry *r, struct op *op, const char *granted, u
     return spec_with_check_tags(e->pub.spec, tags, &op->spec);
 }
 
-/* Gives the agents of the tag's other holders CHECK_CONTEST_MS to report it again. Every node sees the gain, and
- * handles the holders that it owns. The scheduler does the same for the checks that the server runs. */
+/* Casts doubt on a passing check, whose tag another instance has gained. If its target has stopped responding, it fails
+ * at once, because the running probe may take 10 s. An agent gets CHECK_CONTEST_MS to report the tag again. */
+static void contest_check(struct check_state *c, const struct check_spec *check, uint64_t now_ms)
+{
+    c->is_contested = true;
+    if (c->kind == FAILURE_TIMEOUT) {
+        c->status = CHECK_CRITICAL;
+        c->since_ms = now_ms;
+    } else if (check->is_delegated) {
+        c->expiry_ms = MIN(c->expiry_ms, now_ms + CHECK_CONTEST_MS);
+    }
+}
+
+/* Contests the tag's other holders. Every node sees the gain, and handles the holders that it owns. The scheduler also
+ * probes them early. */
 static void contest_tag(struct registry *r, const struct entry *gainer, const char *tag, uint64_t now_ms)
 {
     char text[CHECK_SPEC_TEXT_MAX];
@@ -65,12 +79,10 @@ static void contest_tag(struct registry *r, const struct entry *gainer, const ch
         for (size_t k = 0; k < instance_n_checks(i); k++) {
             const struct check_spec *check = &i->checks->specs[k];
             struct check_state *c = &i->checks->states[k];
-            bool is_agents_claim = check->is_delegated && check->has_tag && c->status == CHECK_PASSING;
-            if (!is_agents_claim || c->expiry_ms <= now_ms + CHECK_CONTEST_MS)
+            bool is_claim = check->has_tag && c->status == CHECK_PASSING;
+            if (!is_claim || !label_equal(check_tag(check, text), tag))
                 continue;
-            if (!label_equal(check_tag(check, text), tag))
-                continue;
-            c->expiry_ms = now_ms + CHECK_CONTEST_MS;
+            contest_check(c, check, now_ms);
             entry_arm(r, entry_of(i), now_ms);
         }
     }

@@ -12,7 +12,7 @@ bool check_tags_are_outdated(const struct entry *e, uint64_t now_ms);
  * already replaced a spec. Returns 0 or ERR_NOMEM. */
 int check_tags_prepare(struct registry *r, struct op *op, const char *granted, uint64_t now_ms) MUST_CHECK;
 /* Replaces the entry's spec with one that differs only in its check tags. The next step releases the old spec, and the
- * current step must not have replaced another. Other holders of a gained tag lose it if their agents stay silent. */
+ * current step must not have replaced another. Other holders of a gained tag lose it unless they confirm it. */
 void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *spec, uint64_t now_ms);
 /* Sets each check with a `tag=` option to passing if its tag is in the comma-separated `tags`, and otherwise to
  * CHECK_NONE. A check whose status the registration states is skipped. Accepts NULL for `checks`. */

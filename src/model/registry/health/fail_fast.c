@@ -33,6 +33,14 @@ static bool is_relied_on(const struct instance *i)
     return is_staying(i) && !service_of(const_entry_of(i))->registry->options.is_partial;
 }
 
+/* Returns whether a pending write takes this check tag from the instance. */
+static bool is_losing_tag(const struct instance *i, const char *tag)
+{
+    const struct op *pending = const_entry_of(i)->pending;
+    bool has_new_spec = pending != NULL && pending->spec != NULL;
+    return has_new_spec && spec_has_check_tag(i->spec, tag) && !spec_has_check_tag(pending->spec, tag);
+}
+
 bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind)
 {
     return !is_relied_on(i) || service_has_margin(i->service, 1, kind);
@@ -45,7 +53,7 @@ static bool has_other_holder(const struct instance *i, const char *tag, int *n_s
         *n_steps -= 1 + other->spec->n_tags;
         if (*n_steps < 0)
             return false;
-        if (other == i || !is_staying(other))
+        if (other == i || !is_staying(other) || is_losing_tag(other, tag))
             continue;
         for (size_t k = 0; k < other->spec->n_tags; k++)
             if (label_equal(other->spec->more->tags[k], tag))
@@ -54,11 +62,10 @@ static bool has_other_holder(const struct instance *i, const char *tag, int *n_s
     return false;
 }
 
-/* Returns whether the DNS name of one of the instance's first `n_tags` tags would be empty without it. */
-static bool is_last_with_a_tag(const struct instance *i, size_t n_tags)
+bool instance_is_last_with_any_tag(const struct instance *i)
 {
     int n_steps = TAG_SEARCH_STEPS;
-    for (size_t k = 0; k < n_tags; k++) {
+    for (size_t k = 0; k < i->spec->n_tags; k++) {
         const char *tag = i->spec->more->tags[k];
         if (tag_is_name(tag) && !has_other_holder(i, tag, &n_steps))
             return true;
@@ -66,18 +73,26 @@ static bool is_last_with_a_tag(const struct instance *i, size_t n_tags)
     return false;
 }
 
-bool instance_is_last_with_any_tag(const struct instance *i)
+/* A tag check waits only for the sake of its own tag's name, and never after a definite response. */
+static uint32_t tag_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind)
 {
-    return is_last_with_a_tag(i, i->spec->n_tags);
+    char text[CHECK_SPEC_TEXT_MAX];
+    const char *tag = check_tag(check, text);
+    if (kind != FAILURE_TIMEOUT || !spec_has_check_tag(i->spec, tag))
+        return 0;
+    int n_steps = TAG_SEARCH_STEPS;
+    return has_other_holder(i, tag, &n_steps) ? 0 : CHECK_DEFAULT_TIMEOUT_MS;
 }
 
 uint32_t instance_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind)
 {
-    if (check->has_tag || !is_relied_on(i))
+    if (!is_relied_on(i))
         return 0;
+    if (check->has_tag)
+        return tag_patience_ms(i, check, kind);
     if (!service_has_margin(i->service, 1, kind))
         return CHECK_PATIENCE_MS;
-    if (kind == FAILURE_TIMEOUT && is_last_with_a_tag(i, spec_n_registered_tags(i->spec)))
+    if (kind == FAILURE_TIMEOUT && instance_is_last_with_any_tag(i))
         return CHECK_DEFAULT_TIMEOUT_MS;
     return 0;
 }

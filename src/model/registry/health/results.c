@@ -17,15 +17,17 @@
 struct check_result instance_probe_result(const struct instance *i, const struct event *ev)
 {
     const struct probe_result *found = &ev->u.probe.result;
+    const struct check_spec *check = &i->checks->specs[ev->u.probe.check];
     struct check_result result = {.status = found->status,
                                   .kind = found->kind,
                                   .timeout = found->timeout,
                                   .duration_ms = ev->u.probe.duration_ms};
+    result.is_inconclusive = check->has_tag && found->is_rate_limited && found->status == CHECK_WARNING;
     bool is_own_fault = ev->u.probe.is_cut_off && result.kind == FAILURE_TIMEOUT;
     if (is_own_fault)
         result.patience_ms = CHECK_PATIENCE_MS;
     else if (result.status == CHECK_CRITICAL)
-        result.patience_ms = instance_patience_ms(i, &i->checks->specs[ev->u.probe.check], result.kind);
+        result.patience_ms = instance_patience_ms(i, check, result.kind);
     return result;
 }
 
@@ -253,10 +255,12 @@ int report_apply_with_tags(struct registry *r, struct op *op, uint64_t now_ms)
     const struct instance *i = &op->entry->pub;
     char tags[CHECK_TAGS_SIZE] = "";
     for (size_t k = 0; k < instance_n_checks(i); k++) {
-        enum check_status status = i->checks->states[k].status;
-        if (is_selected(op->entry, k, reported))
-            status = op->report.status;
-        if (status == CHECK_PASSING)
+        struct check_state next = i->checks->states[k];
+        if (is_selected(op->entry, k, reported)) {
+            const struct check_result result = reported_result(i, k, &op->report);
+            (void)check_step(&next, &i->checks->specs[k], &result, now_ms);
+        }
+        if (next.status == CHECK_PASSING)
             check_tags_add(tags, i->spec, &i->checks->specs[k]);
     }
     int rc = check_tags_prepare(r, op, tags, now_ms);
