@@ -12,6 +12,9 @@
 #include "client/cmdline/screen.h"
 #include "platform/sys/sd_notify.h"
 
+/* After a rollback, the service may have no instance until the next attempt. */
+#define SUPERSEDED_RETRY_MS 500
+
 static struct keepalive *keepalive_of(struct lease_client *c)
 {
     return CONTAINER_OF(c, struct keepalive, client);
@@ -115,6 +118,8 @@ static int retry_later(struct keepalive *k, const char *reason)
     }
     CSTR_COPY(k->reason, reason);
     lease_client_back_off(&k->client);
+    if (k->lease.is_superseded && k->client.client.fd >= 0)
+        k->client.due_ms = MIN(k->client.due_ms, clock_mono_ms() + SUPERSEDED_RETRY_MS);
     return CLI_OK;
 }
 

@@ -20,7 +20,6 @@ PROBED_S = 8      # The host dies, and the servers run the check.
 SILENT_S = 13     # The host dies, and the servers have no check.
 LAST_S = 40       # Less than half of the service would remain.
 PROMOTION_S = 6   # The primary's host freezes, and a replica is promoted.
-DRAIN_WAIT_S = 5  # `rollcall run` waits for cached responses to expire.
 LEASE_SLACK_S = 3
 
 FAULT_S = 45
@@ -111,13 +110,10 @@ def deploy(site):
 
 
 def reboot(site):
-    """`rollcall run` drains even the last instance of a service, which then works for a while without being served."""
     host = site.rng.choice(site.applications)
     site.note(f"{host.address} shuts down")
     host.agent.stop(signal.SIGINT)
     for instance in site.select(host=host):
-        if instance.service.client == "run" and not is_spare(instance):
-            site.allow(instance.names, None, DRAIN_WAIT_S)
         instance.process.terminate()
     for instance in site.select(host=host):
         instance.process.wait()

@@ -9,7 +9,7 @@ import pytest
 from cli_process import CliProcess
 from listing import alerts, instance, listed, pairs
 from ports import free_port
-from waiting import wait_until
+from waiting import stays, wait_until
 
 ADDRESS = "127.0.0.1"
 
@@ -50,7 +50,17 @@ def current_nodes(cluster):
     return nodes
 
 
+def add_neighbour(s):
+    """`run` waits after its drain only if its clients can go elsewhere. A starting instance is enough for that."""
+    s.call("REGISTER", "web", "127.0.0.8", 80, "ID", "neighbour", "TTL", "1h", "CHECK", "ttl 1h")
+
+
+def states(s, *words):
+    return {i["id"]: i["state"] for i in listed(s, "web", *words) if i["id"] != "neighbour"}
+
+
 def begin_stop(s, cli, id="a"):
+    add_neighbour(s)
     cli.signal(signal.SIGTERM)
     wait_until(lambda: instance(s, "web", id)["state"] == "draining", what=f"{id} is drained")
 
@@ -76,7 +86,7 @@ def test_server_is_stopped_during_the_drain(stored, start, n):
     stored.stop()
     assert [cli.end() for cli in clients.values()] == [0] * n
     stored.restart()
-    assert [i["state"] for i in listed(stored, "web")] == ["draining"] * n
+    assert list(states(stored).values()) == ["draining"] * n
     for id in clients:
         start(stored, id)
     assert n_served(stored) == n
@@ -85,6 +95,7 @@ def test_server_is_stopped_during_the_drain(stored, start, n):
 @pytest.mark.parametrize("when", ["before", "during"])
 def test_operators_drain_stays(stored, start, when):
     old = start(stored)
+    add_neighbour(stored)
     if when == "before":
         stored.cli("drain", "web", "a")
     revision = instance(stored, "web", "a")["revision"]
@@ -137,6 +148,36 @@ def test_predecessor_returns_after_a_failed_successor(server, start):
     wait_until(lambda: [i["holder"] for i in listed(s, "web")] == [holder])
 
 
+@pytest.mark.parametrize("nodes", [1, 2])
+def test_predecessor_returns_while_its_successor_stops(server, cluster, start, nodes):
+    servers = [server()] if nodes == 1 else current_nodes(cluster)
+    add_neighbour(servers[0])
+    old = start(servers[0])
+    holder = instance(servers[0], "web", "a")["holder"]
+    new = start(servers[-1])
+    wait_until(lambda: "another client has registered" in old.stderr(), what="the predecessor says so")
+    new.signal(signal.SIGTERM)
+    wait_until(lambda: [i for i in listed(servers[0], "web") if i["holder"] == holder], what="the predecessor returns")
+    assert new.process.poll() is None
+    assert new.end() == 0
+    assert n_served(servers[0]) == 1
+
+
+@pytest.mark.parametrize("has_holder", [True, False])
+def test_predecessor_replaces_an_overdue_successor_but_no_plain_registration(server, start, has_holder):
+    s = server()
+    s.call("REGISTER", "web", "127.0.0.8", 80, "ID", "b", "TTL", "1h")
+    old = start(s)
+    words = ["HOLDER", "killed"] if has_holder else []
+    s.call("REGISTER", "web", "127.0.0.9", 80, "ID", "a", "TTL", "1h", "RENEW_TIMEOUT", 1, *words)
+    s.wait_log("id=a old=passing new=critical")
+    if has_holder:
+        wait_until(lambda: ADDRESS in s.query_records(s.name("web"), "A"), what="the predecessor returns")
+    else:
+        wait_until(lambda: "another client has registered" in old.stderr())
+        stays(lambda: instance(s, "web", "a")["address"] == "127.0.0.9", 1.5)
+
+
 def test_foreign_address_is_not_renewed(server, start):
     s = server()
     start(s)
@@ -172,6 +213,7 @@ def test_instance_of_a_service_file(server, start):
 
 def test_backup_holds_only_an_operators_drain(server):
     s = server()
+    add_neighbour(s)
     for id, drains in {"own": [["HOLDER", "h"]], "operator": [[]], "both": [["HOLDER", "h"], []]}.items():
         s.call("REGISTER", "web", ADDRESS, 80, "ID", id, "HOLDER", "h")
         for words in drains:
@@ -196,5 +238,5 @@ def test_cluster(cluster, start, successor_node):
     assert clients["overlapping"].end() == clients["operator"].end() == 0
     expected = {"killed": "passing", "overlapping": "passing", "operator": "draining"}
     for node in c:
-        assert {i["id"]: i["state"] for i in listed(node, "web", "CONSISTENT")} == expected
+        assert states(node, "CONSISTENT") == expected
         assert "event=deregistered" not in node.log()

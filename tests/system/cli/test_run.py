@@ -8,7 +8,7 @@ import time
 
 import pytest
 from cli_process import CliProcess
-from listing import alerts
+from listing import alerts, listed
 from ports import free_port
 from processes import children
 from waiting import lasts, sometimes, wait_until
@@ -94,53 +94,75 @@ def test_crash_of_the_child_raises_an_alert(server, number, is_crash):
     assert alerts(s, "web") == (["crashed", "service_down"] if is_crash else [])
 
 
+OTHER = "127.0.0.9"
+
+
+def with_other_instance(s):
+    s.call("REGISTER", "web", OTHER, 80, "ID", "other", "TTL", "1h")
+    return s
+
+
+def is_draining(s):
+    return any(i["state"] == "draining" for i in listed(s, "web"))
+
+
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_child_is_drained_before_it_is_stopped(server, number):
-    s = server()
+    s = with_other_instance(server())
     with run(s, "--ttl", "1h", on_term="exit-5") as cli:
         cli.wait_error("registered")
-        assert s.query_records("web.service.local", "A") == ["127.0.0.1"]
+        assert sorted(s.query_records("web.service.local", "A")) == ["127.0.0.1", OTHER]
         began = time.monotonic()
         cli.signal(number)
         s.wait_log("old=passing new=draining")
-        assert s.query_records("web.service.local", "A") == []
+        assert s.query_records("web.service.local", "A") == [OTHER]
         status = cli.end()
         assert time.monotonic() - began >= 4.9  # the shortest drain time
         assert status == (5 if number == signal.SIGTERM else 128 + signal.SIGINT) or status == 1
-    assert s.call("LIST", "web") == []
+    assert [i["id"] for i in listed(s, "web")] == ["other"]
 
 
-def dict_of(s):
-    flat = s.call("LIST", "web")[0]
-    return flat if isinstance(flat, dict) else dict(zip(flat[::2], flat[1::2]))
+def test_last_instance_is_stopped_at_once(server):
+    s = server(options={"dns.ttl": 60})
+    with run(s) as cli:
+        cli.wait_error("registered")
+        began = time.monotonic()
+        assert cli.end(signal.SIGTERM) == 0
+        assert time.monotonic() - began < 20  # It would otherwise wait for 30 s.
+    assert alerts(s, "web") == []
+
+
+def test_operators_drain_of_the_last_instance_still_waits(server):
+    s = with_other_instance(server())
+    assert s.call("DRAIN", "web", "other") == 5
 
 
 def test_drain_wait_limits_the_delay(server):
-    s = server(options={"dns.ttl": 60})
+    s = with_other_instance(server(options={"dns.ttl": 60}))
     with run(s, "--ttl", "1h", "--drain-wait", "0") as cli:
         cli.wait_error("registered")
         assert cli.terminate() == 0
 
 
 def test_second_signal_skips_the_drain_wait(server):
-    s = server(options={"dns.ttl": 60})
+    s = with_other_instance(server(options={"dns.ttl": 60}))
     with run(s, "--ttl", "1h") as cli:
         cli.wait_error("registered")
         cli.signal(signal.SIGTERM)
-        wait_until(lambda: dict_of(s)["state"] == "draining")
+        wait_until(lambda: is_draining(s))
         time.sleep(0.6)  # signals in quicker succession count as one
         assert cli.terminate() == 0
 
 
 def test_duplicate_signal_counts_once(server):
-    s = server()
+    s = with_other_instance(server())
 
     def keeps_draining():
         """the duplicate signal does not shorten the drain"""
         with run(s, "--ttl", "1h") as cli:
             cli.wait_error("registered")
             cli.signal(signal.SIGTERM)
-            wait_until(lambda: dict_of(s)["state"] == "draining")
+            wait_until(lambda: is_draining(s))
             cli.signal(signal.SIGTERM)
             began = time.monotonic()
             assert cli.end() == 0

@@ -206,10 +206,20 @@ uint32_t service_safe_s(const struct service_entry *s, uint64_t now_ms)
     return cached_s + DRAIN_MARGIN_S;
 }
 
-void reply_drained(struct registry *r, uint64_t request, const struct entry *e, uint64_t now_ms, struct effects *out)
+/* Returns whether the clients of a drained instance have somewhere else to go, or are about to. */
+static bool has_alternative(const struct service *s)
 {
-    struct effect *reply = reply_ok(r, out, request);
-    if (e->pub.drains != 0)
+    bool has_other_cluster = s->policy.failover[0] != 0;
+    return s->n_served > 0 || s->by_state[STATE_STARTING] > 0 || has_other_cluster;
+}
+
+void reply_drained(struct registry *r, const struct op *op, uint64_t now_ms, struct effects *out)
+{
+    const struct entry *e = op->entry;
+    struct effect *reply = reply_ok(r, out, op->request);
+    /* A client that waited to stop the last instance would only prolong the time for which the name is empty. */
+    bool is_wait_useless = op->requested_drain == DRAIN_STOPPING && !has_alternative(e->pub.service);
+    if (e->pub.drains != 0 && !is_wait_useless)
         reply->u.reply.safe_s = service_safe_s(service_of(e), now_ms);
 }
 
@@ -254,7 +264,7 @@ static void state_apply(struct registry *r, struct op *op, const struct store_up
         e->retry_ms = now_ms + RETRY_MS;
     change_state(r, op, update->revision, now_ms, out);
     if (op->cause == OP_DRAIN)
-        reply_drained(r, op->request, e, now_ms, out);
+        reply_drained(r, op, now_ms, out);
     else if (op->cause == OP_REGISTER)
         reply_registered(r, op, out);
     else

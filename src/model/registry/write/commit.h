@@ -30,8 +30,8 @@ void delete_apply(struct registry *r, struct op *op, const struct store_update *
 /* Appends the success reply of a REGISTER, with the instance's current spec and its lease duration. */
 void reply_registered(struct registry *r, const struct op *op, struct effects *out);
 /* Appends the success reply of a DRAIN. If the instance is draining, it includes the seconds until it can safely
- * stop. */
-void reply_drained(struct registry *r, uint64_t request, const struct entry *e, uint64_t now_ms, struct effects *out);
+ * stop, which are 0 for a client that stops its service's last instance. */
+void reply_drained(struct registry *r, const struct op *op, uint64_t now_ms, struct effects *out);
 /* Returns the seconds until DNS caches have dropped the records of a service: its TTL plus a margin, and at least 5. */
 uint32_t service_safe_s(const struct service_entry *s, uint64_t now_ms);
 

@@ -222,7 +222,7 @@ static int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struc
         return 0;
     }
     if (op_resulting_drains(op) == e->pub.drains) {
-        reply_drained(r, op->request, e, now_ms, out);
+        reply_drained(r, op, now_ms, out);
         op_free(r, op);
         return 0;
     }
@@ -258,17 +258,28 @@ static int report_start(struct registry *r, struct op *op, uint64_t now_ms, stru
     return 0;
 }
 
+/* Returns whether a client that has lost its ID to this registration may take it back. One without a holder has no
+ * client whose end the server could notice, so it stays for its whole lease. */
+static bool has_given_way(const struct instance *i)
+{
+    if (i->state == STATE_LOST)
+        return true;
+    bool is_stopping = (i->drains & DRAIN_STOPPING) != 0;
+    bool has_holder = attribute_count(i->spec, ATTRIBUTE_HOLDER) > 0;
+    return has_holder && (is_stopping || instance_is_overdue(i));
+}
+
 /* Replies to a client whose registration another has replaced, and frees `op`. To that client, its own instance is
- * already drained and removed. It may register again once the other lease has ended. */
+ * already drained and removed. */
 static int reply_superseded(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
     if (op->cause == OP_DEREGISTER)
         reply_ok(r, out, op->request);
     else if (op->cause == OP_DRAIN)
-        reply_drained(r, op->request, e, now_ms, out);
+        reply_drained(r, op, now_ms, out);
     else
-        reply_error(r, out, op->request, e->pub.state == STATE_LOST ? ERR_NOLEASE : ERR_BLOCKED,
+        reply_error(r, out, op->request, has_given_way(&e->pub) ? ERR_NOLEASE : ERR_BLOCKED,
                     "another client has registered the id \"%s\"", e->pub.spec->id);
     op_free(r, op);
     return 0;
