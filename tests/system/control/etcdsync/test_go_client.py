@@ -22,7 +22,7 @@ def program(tmp_path_factory):
     if shutil.which("go") is None or not os.path.isdir(f"{GO}/src/go.etcd.io/etcd"):
         pytest.skip("apt-get install golang-go golang-etcd-server-dev")
     directory = tmp_path_factory.mktemp("registrar")
-    env = {**os.environ, "GO111MODULE": "off", "GOPATH": GO,
+    env = {**os.environ, "GO111MODULE": "off", "GOPATH": GO, "GOGC": "800",  # The compiler collects less garbage.
            "GOCACHE": os.environ.get("GOCACHE", str(directory / "cache"))}
     text = Path(__file__).with_name("registrar.go").read_text()
     if os.path.isdir(f"{GO}/src/go.etcd.io/etcd/client/v3"):  # the import path since etcd 3.5
@@ -30,7 +30,8 @@ def program(tmp_path_factory):
     source = directory / "registrar.go"
     source.write_text(text)
     # Optimization and debug information only lengthen the build.
-    flags = ["-gcflags=go.etcd.io/...=-N -l", "-gcflags=github.com/...=-N -l", "-gcflags=google.golang.org/...=-N -l"]
+    sites = ("go.etcd.io", "github.com", "google.golang.org", "golang.org", "go.uber.org")
+    flags = [f"-gcflags={site}/...=-N -l -dwarf=false" for site in sites]
     subprocess.run(["go", "build", *flags, "-ldflags=-w", "-o", directory / "registrar", source], env=env, check=True)
     return directory / "registrar"
 

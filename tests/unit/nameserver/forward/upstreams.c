@@ -377,9 +377,12 @@ static void respond(struct upstreams *u, struct upstream_query *q)
 
 void upstreams_run(struct upstreams *u, uint64_t ms)
 {
+    size_t first = 0; /* The queries before it await no response. Scanning them every millisecond is slow. */
     for (uint64_t end_ms = u->now_ms + ms; u->now_ms < end_ms;) {
         u->now_ms++;
-        for (size_t i = 0; i < u->n_queries; i++)
+        while (first < u->n_queries && u->queries[first].at_ms == UINT64_MAX)
+            first++;
+        for (size_t i = first; i < u->n_queries; i++)
             if (u->queries[i].at_ms <= u->now_ms)
                 respond(u, &u->queries[i]);
         while (forward_next_ms(u->forward) <= u->now_ms)
