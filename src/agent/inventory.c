@@ -355,11 +355,11 @@ bool inventory_has_changed(const struct inventory *v)
 
 static void set_report(struct manifest_report *report, enum check_status status, const char *output)
 {
-    report->status = status;
     xcheck_code(check_output_copy(output, &report->output));
+    report->stated = (struct check_report){.status = status, .note = report->output};
 }
 
-static void describe_failure(struct manifest_report *report, const struct check_state *c, const struct check_spec *spec)
+static void describe_failure(struct check_report *report, const struct check_state *c, const struct check_spec *spec)
 {
     bool is_recovering = c->kind == FAILURE_NONE;
     report->failure = is_recovering ? FAILURE_TIMEOUT : c->kind; /* That kind has the least effect. */
@@ -377,10 +377,10 @@ static void fill_reports(const struct inventory *v, const struct local_instance 
         if (state->is_inconclusive) /* Without reports, the instance keeps its tag until another one gains it. */
             continue;
         set_report(report, reported_status(state), state->output);
-        report->public_len = state->public_len;
-        if (report->status == CHECK_CRITICAL)
-            describe_failure(report, state, &checks->specs[k]);
-        item->awaits_result |= report->status == CHECK_NONE;
+        report->stated.public_len = state->public_len;
+        if (report->stated.status == CHECK_CRITICAL)
+            describe_failure(&report->stated, state, &checks->specs[k]);
+        item->awaits_result |= report->stated.status == CHECK_NONE;
     }
     if (i->stated.has_health)
         set_report(&item->reports[i->stated.spec->n_checks], i->stated.health, i->stated.output);

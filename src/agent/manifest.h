@@ -15,12 +15,8 @@
 #define SOURCE_CONTAINER "container " /* starts the origin of a container */
 
 struct manifest_report {
-    enum check_status status;  /* CHECK_NONE if there is nothing to report */
-    enum failure_kind failure; /* see struct check_report */
-    uint16_t public_len;
-    bool is_provisional;
-    uint8_t failing_s;
-    char *output; /* owned; may be NULL */
+    struct check_report stated; /* Its status is CHECK_NONE if there is nothing to report. It names no check. */
+    char *output;               /* owns stated.note; may be NULL */
 };
 
 struct manifest_item {

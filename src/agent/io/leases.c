@@ -188,18 +188,12 @@ static size_t encode_reports(struct lease_client *c, struct lease *lease, bool o
     const struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
     size_t n = 0;
     for (size_t k = 0; k < a->item->spec->n_checks; k++) {
-        const struct manifest_report *report = &a->item->reports[k];
-        if (report->status == CHECK_NONE || (only_failures && report->status != CHECK_CRITICAL))
+        struct check_report stated = a->item->reports[k].stated;
+        if (stated.status == CHECK_NONE || (only_failures && stated.status != CHECK_CRITICAL))
             continue;
         char position[sizeof("65535")];
         *decimal_put(position, (uint16_t)(k + 1)) = '\0';
-        struct check_report stated = {.status = report->status,
-                                      .note = report->output,
-                                      .check = position,
-                                      .failure = report->failure,
-                                      .public_len = report->public_len,
-                                      .is_provisional = report->is_provisional,
-                                      .failing_s = report->failing_s};
+        stated.check = position;
         if (!client_may_use(&c->client, FEATURE_REPORT_FAILURE))
             check_report_downgrade(&stated);
         struct report_command command;
@@ -216,9 +210,9 @@ static uint64_t hash_reports(const struct manifest_item *item)
 {
     uint64_t hash = 0;
     for (size_t k = 0; k < item->spec->n_checks; k++) {
-        const char *output = cstr_or_empty(item->reports[k].output);
-        hash = hash_text(output, hash + item->reports[k].status);
-        hash += item->reports[k].failing_s;
+        const struct check_report *report = &item->reports[k].stated;
+        hash = hash_text(cstr_or_empty(report->note), hash + report->status);
+        hash += report->failing_s;
     }
     return hash;
 }

@@ -142,11 +142,11 @@ static void an_initial_status_is_left_to_the_server(void **state)
     struct fixture *f = *state;
     assert_int_equal(put(f->source, "k", "10.0.0.2", "tcp://[::1]:80 initial=passing", plain), 0);
     assert_string_equal(only_item(f)->spec->more->checks[0].text, "agent:tcp://[::1]:80 initial=passing");
-    assert_int_equal(only_item(f)->reports[0].status, CHECK_NONE);
+    assert_int_equal(only_item(f)->reports[0].stated.status, CHECK_NONE);
     assert_true(only_item(f)->awaits_result);
     run_probe(f, CHECK_PASSING, "connected");
     assert_true(inventory_has_changed(f->inventory));
-    assert_int_equal(only_item(f)->reports[0].status, CHECK_PASSING);
+    assert_int_equal(only_item(f)->reports[0].stated.status, CHECK_PASSING);
     assert_false(only_item(f)->awaits_result);
 }
 
@@ -156,15 +156,15 @@ static void results_outlast_a_put_and_only_news_are_changes(void **state)
     assert_int_equal(put(f->source, "k", "10.0.0.2", "tcp://:80 fall=2", plain), 0);
     run_probe(f, CHECK_PASSING, "connected");
     assert_int_equal(put(f->source, "k", "10.0.0.2", "tcp://:80 fall=2", plain), 0);
-    assert_int_equal(only_item(f)->reports[0].status, CHECK_PASSING);
+    assert_int_equal(only_item(f)->reports[0].stated.status, CHECK_PASSING);
     run_probe(f, CHECK_PASSING, "connected");
     assert_false(inventory_has_changed(f->inventory));
     run_probe(f, CHECK_CRITICAL, "refused");
     assert_true(inventory_has_changed(f->inventory));
-    assert_int_equal(only_item(f)->reports[0].status, CHECK_PASSING);
+    assert_int_equal(only_item(f)->reports[0].stated.status, CHECK_PASSING);
     assert_string_equal(only_item(f)->reports[0].output, "refused");
     run_probe(f, CHECK_CRITICAL, "refused");
-    assert_int_equal(only_item(f)->reports[0].status, CHECK_CRITICAL);
+    assert_int_equal(only_item(f)->reports[0].stated.status, CHECK_CRITICAL);
 }
 
 static void a_removed_instance_is_not_probed(void **state)
@@ -186,15 +186,15 @@ static void health_that_becomes_unknown_is_critical(void **state)
     struct source_instance in = {.has_health = true};
     assert_int_equal(put(f->source, "k", "10.0.0.2", "ttl 1m", in), 0);
     assert_true(only_item(f)->awaits_result);
-    assert_int_equal(only_item(f)->reports[1].status, CHECK_NONE);
+    assert_int_equal(only_item(f)->reports[1].stated.status, CHECK_NONE);
     in.health = CHECK_PASSING;
     assert_int_equal(put(f->source, "k", "10.0.0.2", "ttl 1m", in), 0);
-    assert_int_equal(only_item(f)->reports[0].status, CHECK_NONE);
-    assert_int_equal(only_item(f)->reports[1].status, CHECK_PASSING);
+    assert_int_equal(only_item(f)->reports[0].stated.status, CHECK_NONE);
+    assert_int_equal(only_item(f)->reports[1].stated.status, CHECK_PASSING);
     assert_false(only_item(f)->awaits_result);
     in.health = CHECK_NONE;
     assert_int_equal(put(f->source, "k", "10.0.0.2", "ttl 1m", in), 0);
-    assert_int_equal(only_item(f)->reports[1].status, CHECK_CRITICAL);
+    assert_int_equal(only_item(f)->reports[1].stated.status, CHECK_CRITICAL);
 }
 
 static void the_source_text_is_printable_and_marks_a_drain(void **state)
