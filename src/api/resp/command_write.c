@@ -131,11 +131,6 @@ static bool names_external_node(const struct spec_input *in)
     return false;
 }
 
-static const struct node_list *nodes_of(const struct command_call *call)
-{
-    return call->server->cluster != NULL ? call->server->cluster->nodes : NULL;
-}
-
 /* REGISTER <service> <address> <port> [options]: builds the instance spec and returns COMMAND_EVENT, whose event holds
  * a reference to it, or writes an error reply. SESSION ties the instance to this connection. */
 enum command_outcome command_register(struct command_call *call)
@@ -150,8 +145,6 @@ enum command_outcome command_register(struct command_call *call)
         return COMMAND_REPLIED;
     if (!parse_lease(call, &args))
         return COMMAND_REPLIED;
-    if (args.in.holder != NULL && !nodes_may_use(nodes_of(call), FEATURE_HOLDER))
-        return command_fail(call, ERR_BLOCKED, "HOLDER needs version 1.1 on every node");
     args.in.author = access_author(&call->client->access, args.in.author, author);
     /* These would let a client aim checks at the loopback interface of another host, or pose as another client. */
     bool names_node = args.in.node != NULL && args.in.node[0] != '\0';

@@ -110,7 +110,8 @@ int publish_nodes(struct publisher *p, const struct node_list *nodes, const stru
 
 /* Wraps spec_new for an instance that registers with this server. If neither its attributes nor its address give
  * a region, the instance keeps its previous region or gets this server's. In a cluster, NODE, BOUND and OWN_ADDRESS
- * are inferred unless `in` names a node, or "" for none. May modify `in`. */
+ * are inferred unless `in` names a node, or "" for none. May modify `in`. Returns ERR_BLOCKED for an
+ * attribute that another node would not know. */
 int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in, struct instance_spec **out,
                      struct err *e) MUST_CHECK;
 

@@ -12,6 +12,7 @@ import redis
 
 import hosts
 from cli_process import CliProcess
+from http_client import register
 from listing import instance, listed, pairs
 from ports import free_port
 from waiting import wait_until
@@ -217,6 +218,9 @@ def test_the_feature_level_rises_with_the_upgrade_of_the_last_old_node(cluster, 
     with_match = ["REGISTER", "cache", STEADY, free_port(), "CHECK", "tcp:// match=+PONG"]
     with pytest.raises(redis.ResponseError, match="need release 1.1 on all nodes"):
         a.call(*with_match)
+    with pytest.raises(redis.ResponseError, match="BLOCKED HOLDER needs"):
+        a.call("REGISTER", "held", STEADY, 80, "HOLDER", "h")
+    assert register(a, "held", holder="h") != 200 and listed(a, "held") == []
 
     b.use_programs(programs["new"])
     b.replace()
