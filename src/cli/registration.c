@@ -8,14 +8,6 @@
 #include "client/cmdline/screen.h"
 #include "model/spec/spec.h"
 
-/* Returns true for a valid check that decides health rather than a tag. The server reports an invalid check later. */
-static bool is_health_check(const char *text)
-{
-    char strings[CHECK_STRINGS_MAX];
-    struct check_spec spec;
-    return check_spec_parse(text, strings, &spec, NULL) == 0 && !spec.has_tag;
-}
-
 const char *registration_ttl(const char *text)
 {
     return strcmp(text, "permanent") == 0 ? "0" : text;
@@ -38,8 +30,6 @@ int registration_option(const struct cli *cli, struct registration *r, const str
         return cli_usage(cli, "too many options");
     if (row->key == REGISTRATION_KEY(ATTRIBUTE_RENEW_TIMEOUT))
         r->renew_timeout = value;
-    if (row->key == REGISTRATION_KEY(ATTRIBUTE_CHECK) && is_health_check(value))
-        r->has_health_check = true;
     r->options[r->n_options++] = a->keyword;
     if (row->key == REGISTRATION_KEY(ATTRIBUTE_TTL))
         r->options[r->n_options++] = registration_ttl(value);
@@ -125,7 +115,7 @@ void registration_warn_if_hidden(const struct registration *r)
 
 void registration_add_renew_timeout(struct registration *r)
 {
-    if (r->renew_timeout != NULL || r->has_health_check)
+    if (r->renew_timeout != NULL)
         return;
     r->renew_timeout = RENEW_TIMEOUT_DEFAULT;
     r->options[r->n_options++] = attribute_table[ATTRIBUTE_RENEW_TIMEOUT].keyword;

@@ -28,7 +28,6 @@ struct registration {
     struct endpoint_operand endpoint; /* storage for registration_set_endpoint */
     const char *renew_timeout;        /* the value of --renew-timeout, or NULL */
     const char *holder;               /* the value of --holder, which is not in `options`, or NULL */
-    bool has_health_check;
     size_t n_options;
     const char *options[CLIENT_ARGS_MAX]; /* REGISTER arguments after the port; values point into argv */
 };
@@ -52,8 +51,8 @@ void registration_describe(const struct registration *r, const struct reply *rep
 uint32_t registration_renew_timeout_s(const struct registration *r);
 /* Warns if the registered service cannot be served in DNS. */
 void registration_warn_if_hidden(const struct registration *r);
-/* Adds the default RENEW_TIMEOUT for a client that keeps renewing, unless the registration has its own or a health
- * check. Call it once, after all options. */
+/* Adds the default RENEW_TIMEOUT for a client that keeps renewing, unless the registration has its own.
+ * Call it once, after all options. */
 void registration_add_renew_timeout(struct registration *r);
 /* Fills `argv` with the REGISTER request: the command, service, address and port, the options, and `holder` unless
  * that is NULL. `argv` needs REGISTRATION_ARGC_MAX slots. Returns the argument count. */

@@ -229,6 +229,12 @@ static bool lookup_quota(void *arg, const char *token, struct quota *out)
     return access_quota(s->tokens.current, token, out);
 }
 
+static bool may_write(void *arg, const char *token, const char *service)
+{
+    const struct server *s = arg;
+    return access_name_may_write(s->tokens.current, token, service);
+}
+
 /* Creates the components that do no I/O. server_free frees them, also after a failure. */
 static int make_core_parts(struct server *s, uint64_t revision)
 {
@@ -242,6 +248,7 @@ static int make_core_parts(struct server *s, uint64_t revision)
     if (rc != 0)
         return rc;
     registry_set_quotas(s->registry, lookup_quota, s);
+    registry_set_rights(s->registry, may_write, s);
     rc = publisher_new(s->answer_db, s->registry, &s->publisher);
     if (rc == 0)
         rc = health_new(s->limits.max_probes, random_u64(), now_ms, &s->health);

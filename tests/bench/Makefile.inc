@@ -52,7 +52,7 @@ bench: rollcalld rollcall $(bench_tools)
 	$(bench_run) paths answers forward renewals
 
 bench-checks: rollcalld $(bench_tools)
-	$(bench_run) checks
+	$(bench_run) checks silence
 
 bench-scale: rollcalld $(bench_tools)
 	$(bench_run) scale

@@ -14,8 +14,8 @@ its own sections. The method is described in [docs/design/benchmarks.md](../../d
 server that sends packets of the same size, which is the lower bound for a name server. Latency percentiles from the
 project's own load generators have a resolution of 3 to 6 %.
 """
-ORDER = ("Query paths", "Answers", "Forwarding", "Renewals", "Checks", "Scale", "Store", "Cluster", "Large cluster",
-         "Import and export", "HTTP", "Agent", "Control thread", "Failover")
+ORDER = ("Query paths", "Answers", "Forwarding", "Renewals", "Checks", "Silent clients", "Scale", "Store", "Cluster",
+         "Large cluster", "Import and export", "HTTP", "Agent", "Control thread", "Failover")
 
 
 def quartiles(values):

@@ -9,5 +9,6 @@ EXTRA_DIST += \
 	tests/model/expiry.py \
 	tests/model/explore.py \
 	tests/model/health.py \
+	tests/model/silence.py \
 	tests/model/timeout.py \
 	tests/model/timing.py

@@ -10,10 +10,12 @@ from creation import CreationModel
 from expiry import ExpiryModel
 from explore import explore
 from health import ConfirmationModel, OverlayModel
+from silence import SilenceModel
 from timeout import TimeoutModel
 from timing import TimingModel
 
-MODELS = (ExpiryModel, TimingModel, CreationModel, TimeoutModel, BindingModel, ConfirmationModel, OverlayModel)
+MODELS = (ExpiryModel, TimingModel, CreationModel, TimeoutModel, BindingModel, ConfirmationModel, OverlayModel,
+          SilenceModel)
 
 
 def print_counterexample(result):

@@ -41,6 +41,12 @@ bool is_unreachable(const struct node *n)
 
 /* ── registry effects ── */
 
+/* Returns the model's identical instance spec, which stays allocated for the whole run. */
+static struct instance_spec *model_spec(unsigned id, const struct instance_spec *d)
+{
+    return m->specs[id][spec_is_silent(d) ? VARIANTS : d->port];
+}
+
 static void on_persist(struct node *n, const struct store_op *op)
 {
     struct pending *p = m->ops;
@@ -52,8 +58,7 @@ static void on_persist(struct node *n, const struct store_op *op)
     p->started_ms = m->now_ms;
     p->due_ms = m->now_ms + rng_below(&m->rng, OP_MS);
     if (op->spec != NULL)
-        /* Use the model's identical instance spec, which stays allocated for the whole run. */
-        p->op.spec = m->specs[p->id][op->spec->port - 1];
+        p->op.spec = model_spec(p->id, op->spec);
 }
 
 const struct instance *find_instance(const struct node *n, unsigned id)
@@ -162,7 +167,7 @@ static void commit(struct pending *p)
         return;
     }
     if (op->kind != STORE_DELETE) {
-        row.spec = m->specs[p->id][op->spec->port - 1];
+        row.spec = model_spec(p->id, op->spec);
         row.owner = op->owner != NULL ? (unsigned)(op->owner - m->nodes[p->node].others) : p->node;
         row.state = op->state;
         row.drains = op->drains;

@@ -8,7 +8,7 @@
  * - Revisions of changes strictly increase.
  * - The registry's counters match its contents.
  * - An instance whose lease has expired is in the state `lost` or has a pending operation. In protection mode it stays
- *   `lost` for at most protect_time. Otherwise it is never `lost`, provided that the store accepts all writes.
+ *   `lost` for at most protect_time. Otherwise only a plain drain or a failing store keeps it `lost`.
  * - Protection mode is active only while the healthy share of instances is below the threshold, and starts with the
  *   failure of a served instance. It lasts at most protect_time in total until the service has been healthy for that
  *   long. An instance that is draining or has never passed its checks is not served.

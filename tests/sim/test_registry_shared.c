@@ -183,21 +183,32 @@ static void check_matches_store(const struct node *n)
 
 /* ── running one seed ── */
 
-static void make_specs(void)
+/* Variant 0 has a keeper. Without a port, it expires although its client counts as silent. */
+static struct instance_spec *make_spec(size_t id, size_t variant, const char *silent)
 {
     static const struct spec_limits limits = {.tags = 1, .checks = 1};
-    static const char *const ports[VARIANTS] = {"1", "2", "3"}, *const check = "ttl 3s";
-    for (size_t i = 0; i < IDS * VARIANTS; i++) {
-        size_t variant = i % VARIANTS;
-        struct spec_input in = {.id = ids[i / VARIANTS],
-                                .address = "10.0.0.1",
-                                .port = ports[variant],
-                                .lease_ms = LEASE_MS,
-                                .holder = "h",
-                                .checks = &check,
-                                .n_checks = variant == 2};
-        int rc = spec_new(&in, &limits, &m->specs[i / VARIANTS][variant], NULL);
-        must(rc == 0);
+    static const char *const ports[VARIANTS] = {"0", "1", "2"}, *const check = "ttl 3s";
+    struct spec_input in = {.id = ids[id],
+                            .address = "10.0.0.1",
+                            .port = ports[variant],
+                            .lease_ms = LEASE_MS,
+                            .holder = "h",
+                            .keeper = variant == 0 ? "token@host" : NULL,
+                            .silent = silent,
+                            .checks = &check,
+                            .n_checks = variant == 2};
+    struct instance_spec *d;
+    int rc = spec_new(&in, &limits, &d, NULL);
+    must(rc == 0);
+    return d;
+}
+
+static void make_specs(void)
+{
+    for (size_t id = 0; id < IDS; id++) {
+        for (size_t variant = 0; variant < VARIANTS; variant++)
+            m->specs[id][variant] = make_spec(id, variant, NULL);
+        m->specs[id][VARIANTS] = make_spec(id, 0, SILENT_UNPROBED);
     }
 }
 
@@ -241,8 +252,10 @@ static void finish(void)
         n_idle += idle;
     }
     expect(n_idle > 0);
-    for (size_t i = 0; i < IDS; i++)
-        expect(m->rows[i].spec == NULL);
+    for (size_t i = 0; i < IDS; i++) {
+        bool keeps_drain = m->rows[i].state == STATE_LOST && (m->rows[i].drains & DRAIN_PLAIN) != 0;
+        expect(m->rows[i].spec == NULL || keeps_drain);
+    }
     for (size_t i = 0; i < m->n_requests; i++)
         expect(m->requests[i].is_answered);
 }
@@ -263,8 +276,9 @@ static void run(uint64_t seed)
         registry_free(m->nodes[i].registry);
         effects_fini(&m->nodes[i].effects);
     }
-    for (size_t i = 0; i < IDS * VARIANTS; i++)
-        spec_unref(m->specs[i / VARIANTS][i % VARIANTS]);
+    for (size_t i = 0; i < IDS; i++)
+        for (size_t variant = 0; variant <= VARIANTS; variant++)
+            spec_unref(m->specs[i][variant]);
     free(m);
 }
 

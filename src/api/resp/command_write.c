@@ -19,14 +19,6 @@ struct register_args {
     struct region_input region_addresses[RESP_ARGS_MAX / 2];
 };
 
-/* Returns what precedes item `i` in a list such as "a, b or c". */
-static const char *list_separator(size_t i, size_t n)
-{
-    if (i == 0)
-        return "";
-    return i + 1 < n ? ", " : " or ";
-}
-
 /* Replies that argv[at] is not an option of REGISTER, and suggests the closest one or lists all. */
 static enum command_outcome reply_unknown_option(struct command_call *call, size_t at)
 {
@@ -36,15 +28,17 @@ static enum command_outcome reply_unknown_option(struct command_call *call, size
 
     nearest_init(&near, call->argv[at].text);
     for (size_t i = 0; i < N_REGISTER_OPTIONS; i++)
-        nearest_offer(&near, attribute_table[i].keyword);
+        if (!attribute_table[i].is_internal)
+            nearest_offer(&near, attribute_table[i].keyword);
     if (nearest_best(&near) != NULL)
         return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; did you mean %s?", at,
                             QUOTED_MAX, call->argv[at].text, nearest_best(&near));
-    for (size_t i = 0; i < N_REGISTER_OPTIONS && len < sizeof(names); i++)
-        len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", list_separator(i, N_REGISTER_OPTIONS),
-                                attribute_table[i].keyword);
-    return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; expected %s", at, QUOTED_MAX,
-                        call->argv[at].text, names);
+    for (size_t i = 0; i < ATTRIBUTE_SESSION && len < sizeof(names); i++)
+        if (!attribute_table[i].is_internal)
+            len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", i > 0 ? ", " : "",
+                                    attribute_table[i].keyword);
+    return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; expected %s or SESSION", at,
+                        QUOTED_MAX, call->argv[at].text, names);
 }
 
 /* Returns the option of REGISTER with this keyword, or N_REGISTER_OPTIONS. */
@@ -73,7 +67,7 @@ static bool register_parse(struct command_call *call, struct register_args *args
 
     for (size_t i = 4; i < call->argc;) {
         enum attribute_id id = find_option(&call->argv[i]);
-        if (id == N_REGISTER_OPTIONS) {
+        if (id == N_REGISTER_OPTIONS || attribute_table[id].is_internal) {
             (void)reply_unknown_option(call, i);
             return false;
         }
@@ -131,12 +125,25 @@ static bool names_external_node(const struct spec_input *in)
     return false;
 }
 
+/* Returns the attribute KEEPER, or NULL unless a client that keeps renewing leaves its lease to the server. */
+static const char *keeper_of(const struct command_call *call, const struct spec_input *in, char out[KEEPER_MAX + 1])
+{
+    const struct access_client *client = &call->client->access;
+    bool has_chosen_lease = in->ttl != NULL || in->session != NULL || in->lease_ms == 0;
+    if (in->holder == NULL || has_chosen_lease)
+        return NULL;
+    const struct node_list *nodes = call->server->cluster != NULL ? call->server->cluster->nodes : NULL;
+    const char *host = client->is_local ? nodes_own_host(nodes) : client->address;
+    snprintf(out, KEEPER_MAX + 1, "%s@%s", access_name(client), host);
+    return out;
+}
+
 /* REGISTER <service> <address> <port> [options]: builds the instance spec and returns COMMAND_EVENT, whose event holds
  * a reference to it, or writes an error reply. SESSION ties the instance to this connection. */
 enum command_outcome command_register(struct command_call *call)
 {
     struct register_args args;
-    char author[AUTHOR_SIZE];
+    char author[AUTHOR_SIZE], keeper[KEEPER_MAX + 1];
     struct instance_spec *spec;
     struct err e;
 
@@ -145,6 +152,7 @@ enum command_outcome command_register(struct command_call *call)
         return COMMAND_REPLIED;
     if (!parse_lease(call, &args))
         return COMMAND_REPLIED;
+    args.in.keeper = keeper_of(call, &args.in, keeper);
     args.in.author = access_author(&call->client->access, args.in.author, author);
     /* These would let a client aim checks at the loopback interface of another host, or pose as another client. */
     bool names_node = args.in.node != NULL && args.in.node[0] != '\0';

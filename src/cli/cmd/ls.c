@@ -203,6 +203,7 @@ static void add_check_rows(struct screen_table *t, const struct reply *instance)
     const char *id = reply_field_text(instance, "id", "?");
     const char *unresolved = reply_field_text(instance, "unresolved", "");
     const char *incomplete = reply_field_text(instance, "incomplete", "");
+    const char *silent = reply_field_text(instance, "silent", "");
     const char *overdue = reply_field_text(instance, "overdue", "");
     const char *address_lost = reply_field_text(instance, "address_lost", "");
     const struct reply *checks = reply_field_list(instance, "checks");
@@ -212,6 +213,8 @@ static void add_check_rows(struct screen_table *t, const struct reply *instance)
         add_check_row(t, id, "incomplete", reply_field_text(instance, "address", "?"), incomplete);
     if (overdue[0] != '\0')
         add_check_row(t, id, "critical", "lease", overdue);
+    else if (silent[0] != '\0')
+        add_check_row(t, id, "silent", "lease", attribute_silent_reason(silent));
     if (address_lost[0] != '\0')
         add_check_row(t, id, "critical", "address", address_lost);
     for (size_t k = 0; k < checks->n; k++) {

@@ -173,7 +173,10 @@ static void collect(struct catalog_scratch *p, const struct reply *map, bool res
     if (lease_ms >= 0 && lease_ms <= UINT32_MAX)
         p->in.lease_ms = (uint32_t)lease_ms;
     ATTRIBUTE_FOREACH (id)
-        collect_attribute(p, id, reply_field(map, attribute_table[id].name));
+        if (!attribute_table[id].is_internal)
+            collect_attribute(p, id, reply_field(map, attribute_table[id].name));
+    if (p->in.n_checks > 0 && strcmp(reply_field_text(map, "silent", ""), SILENT_PROBED) == 0)
+        p->in.n_checks--;
     if (reply_field_text(map, "file", NULL) != NULL)
         p->in.source = NULL; /* The server derived it from the file, which does not define a copy of the instance. */
     p->in.holder = NULL;     /* A restored one would lock out the client that holds the lease by then. */

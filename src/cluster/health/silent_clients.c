@@ -126,7 +126,7 @@ enum client_activity silent_clients_verdict(const struct silent_clients *s, cons
     if (r != NULL && s->until_ms - r->heard_ms < limit_ms(i))
         return CLIENT_HEARD;
     bool has_listened_enough = s->until_ms - s->since_ms >= limit_ms(i);
-    if (!has_listened_enough || !s->are_most_heard || instance_is_last_with_any_tag(i))
+    if (!has_listened_enough || !s->are_most_heard || instance_is_last_of_a_name(i, NULL))
         return CLIENT_UNKNOWN;
     return CLIENT_SILENT;
 }

@@ -18,7 +18,7 @@
 /* The highest configurable limits. Local limits do not apply, because another node has already accepted the
  * instance. */
 static const struct spec_limits limits = {
-    .tags = 256, .meta = 1024, .ports = 256, .checks = 64, .meta_bytes = 60 * 1024};
+    .tags = 256, .meta = 1024, .ports = 256, .checks = SPEC_CHECKS_MAX, .meta_bytes = 60 * 1024};
 
 /* The fields before the empty line. */
 struct record_header {

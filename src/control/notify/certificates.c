@@ -73,6 +73,14 @@ size_t certificates_expiring(const struct certificates *all, uint64_t wall_us)
     return n;
 }
 
+bool certificates_have_expired(const struct certificates *all, uint64_t wall_us)
+{
+    for (size_t i = 0; i < all->n; i++)
+        if (all->items[i].expiry_us <= wall_us)
+            return true;
+    return false;
+}
+
 /* ── metrics ── */
 
 struct certificate_values {

@@ -33,6 +33,7 @@ void certificates_report(struct certificates *all, const char *name, uint64_t ex
 void certificates_end_round(struct certificates *all);
 /* Returns the number of certificates that expire within 30 days, or have expired. */
 size_t certificates_expiring(const struct certificates *all, uint64_t wall_us);
+bool certificates_have_expired(const struct certificates *all, uint64_t wall_us); /* Returns whether any has. */
 
 extern const struct metric_table certificate_metrics;
 void certificates_collect(const struct certificates *all, uint64_t wall_us, struct metric_sink *sink);

@@ -88,6 +88,9 @@ bool access_hash(const char *secret, char out[TOKEN_HASH_LEN + 1]) MUST_CHECK;
  * Returns false if one of them is an admin, or if `t` is NULL. */
 bool access_quota(const struct access_tokens *t, const char *name, struct quota *out);
 
+/* Returns whether a token with this name may write the service. True if `t` is NULL. */
+bool access_name_may_write(const struct access_tokens *t, const char *name, const char *service);
+
 /* Sets c->token to the token with that secret, or to NULL. A NULL or empty secret selects the anonymous rights. Without
  * a token set, the client becomes an administrator. Also sets c->actor. */
 void access_login(struct access_client *c, const struct access_tokens *t, const char *secret);

@@ -586,6 +586,16 @@ bool access_allows(const struct access_client *c, enum access_right right, const
     }
 }
 
+bool access_name_may_write(const struct access_tokens *t, const char *name, const char *service)
+{
+    for (size_t i = 0; t != NULL && i < t->n; i++) {
+        const struct access_client client = {.token = &t->list[i]};
+        if (strcmp(t->list[i].name, name) == 0 && access_allows(&client, RIGHT_WRITE, service))
+            return true;
+    }
+    return t == NULL;
+}
+
 bool access_is_unchecked_remote(const struct access_client *c)
 {
     return c->token == &unrestricted && !c->is_local;

@@ -36,12 +36,16 @@ libregistry_a_SOURCES = \
 	src/model/registry/instance.h \
 	src/model/registry/kv.c \
 	src/model/registry/kv.h \
+	src/model/registry/lease/hosts.c \
+	src/model/registry/lease/hosts.h \
 	src/model/registry/lease/lease.c \
 	src/model/registry/lease/lease.h \
 	src/model/registry/lease/overdue.c \
 	src/model/registry/lease/overdue.h \
 	src/model/registry/lease/session.c \
 	src/model/registry/lease/session.h \
+	src/model/registry/lease/silence.c \
+	src/model/registry/lease/silence.h \
 	src/model/registry/lease/timer.c \
 	src/model/registry/lease/timer.h \
 	src/model/registry/metrics.c \

@@ -229,6 +229,9 @@ void entry_set_spec(struct registry *r, struct entry *e, struct instance_spec *s
     }
     storage_charge(&r->accounts, service, spec);
     storage_release(&r->accounts, service, r->dead_spec);
+    e->pub.is_silent = spec != NULL && spec_is_silent(spec);
+    hosts_count(r, e->pub.service, spec, e->pub.state, 1);
+    hosts_count(r, e->pub.service, r->dead_spec, e->pub.state, -1);
 }
 
 void entry_discard(struct registry *r, struct entry *e)
@@ -328,6 +331,8 @@ void entry_set_state(struct registry *r, struct entry *e, enum instance_state st
     }
     r->counts.services += (uint64_t)service_exists(s) - (uint64_t)did_exist;
     e->pub.state = state;
+    hosts_count(r, e->pub.service, e->pub.spec, state, 1);
+    hosts_count(r, e->pub.service, e->pub.spec, old, -1);
     count_served(r, e, was_served);
     protection_count(e);
     if (!did_exist && service_exists(s))

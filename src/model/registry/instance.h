@@ -12,6 +12,8 @@
 #include "model/registry/store.h"
 #include "model/spec/spec.h"
 
+#define SILENCE_MAX_S (24 * 3600) /* How long an instance outlasts its lease while its client is silent. */
+
 enum instance_state {
     STATE_NONE, /* Not registered. Callers see this only as the old or new state of a change. */
     STATE_STARTING,
@@ -22,7 +24,7 @@ enum instance_state {
     STATE_MAINTENANCE, /* The host is drained. This state is never stored. */
     /* Excluded from DNS by flap suppression. */
     STATE_HELD,
-    /* The lease has expired, but the instance is retained for protection mode or its delete has failed. */
+    /* The lease has expired, but the instance is retained (instance_retention_ms) or its delete has failed. */
     STATE_LOST,
 };
 extern const char *const instance_state_names[];        /* Indexed by the enum, and terminated by NULL. */
@@ -77,6 +79,8 @@ struct instance_checks {
     uint32_t renew_timeout_ms;
     uint32_t min_interval_ms; /* Between regular probes, while another node owns the instance. */
     bool is_overdue;          /* RENEW_TIMEOUT has ended, which makes the instance critical. */
+    bool is_reassigned;       /* Its client is silent, and another has registered its address and port since. */
+    uint32_t extended_s;      /* By how much this node has extended the lease for a silent client. */
     void *health;             /* Private to the probe scheduler, which clears it when the instance is removed. */
     struct check_state states[];
 };
@@ -101,7 +105,7 @@ struct instance {
     struct list link;                 /* In service->ordered while registered. */
     uint64_t registered_ms;           /* Time of the first registration, on the lease clock. */
     uint64_t revision;                /* Revision of the last change or, in a cluster, the last write. */
-    uint64_t order : 48;              /* Registration sequence number, increasing along service->ordered. */
+    uint64_t order : 47;              /* Registration sequence number, increasing along service->ordered. */
     enum instance_state state : 4;    /* STATE_NONE while not registered */
     enum instance_state overlaid : 4; /* The stored state under an overlay or a host drain, otherwise STATE_NONE. */
     unsigned drains : 2;              /* enum drain */
@@ -110,6 +114,7 @@ struct instance {
     bool is_failed : 1;           /* Was served until its checks failed or its lease expired. */
     bool is_unresolved : 1;       /* Not served, because this node has no address for its host name. */
     bool has_refused_renewal : 1; /* See instance_take_refused_renewal. */
+    bool is_silent : 1;           /* Repeats spec_is_silent. */
 };
 
 static inline uint16_t instance_n_checks(const struct instance *i) /* Counts the health checks in i->checks. */
@@ -169,6 +174,7 @@ struct service {
     uint32_t n_registered, n_served;
     uint32_t by_state[STATE_LOST + 1]; /* Number of registered instances in each state. */
     uint32_t n_failed;                 /* Number of instances with is_failed set, for protection mode. */
+    uint32_t n_silent;                 /* Passing or warning instances whose clients are silent. */
     uint32_t n_leaving;                /* Healthy instances whose pending write will take them out of DNS. */
     struct service_policy policy;
     bool is_configured;     /* Has a [service NAME] section, so it exists even without instances. */
@@ -187,29 +193,41 @@ enum answer_mode service_answer_mode(const struct service *s);
  * a network fault can cause them at every instance. It is always true for an instance that is unhealthy or already
  * leaving. */
 bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind);
-/* Returns how long failures of an adaptive check must last before it becomes critical: CHECK_PATIENCE_MS
- * unless it may fail fast, CHECK_DEFAULT_TIMEOUT_MS for timeouts of the last instance with a tag, or 0. */
+/* Returns how long failures of an adaptive check must last before it becomes critical: CHECK_PATIENCE_MS unless it may
+ * fail fast, CHECK_DEFAULT_TIMEOUT_MS for timeouts of the last instance with a tag, or 0. The silence of its client may
+ * change that (model/registry/lease/silence.h). */
 uint32_t instance_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind);
 /* Returns the timeout of a probe that repeats a failed one. It is short only if a failure would just move traffic. */
 uint32_t instance_retry_timeout_ms(const struct instance *i, const struct check_spec *check);
-/* Returns whether the DNS name of a registered tag or a check tag would be empty without the instance. */
-bool instance_is_last_with_any_tag(const struct instance *i);
+/* Returns whether the service's name, or that of one of the instance's tags, has no other healthy instance. Unless
+ * `counts` is NULL, only those that pass this test count. In a very large service, it may give up and return true. */
+typedef bool instance_test_fn(const struct instance *i);
+bool instance_is_last_of_a_name(const struct instance *i, instance_test_fn *counts);
 /* Returns whether the instance fails only by the fast rule (instance_may_fail_fast): it has a critical health check or
  * an overdue renewal, and every critical one is adaptive and has failed for less than about 30 s. If so, *kind is
  * FAILURE_REFUSED if any of them was refused, and otherwise FAILURE_TIMEOUT. */
 bool instance_has_failed_fast(const struct instance *i, uint64_t now_ms, enum failure_kind *kind);
-/* Returns whether lease expiry leaves the instance in STATE_LOST, for protection mode, instead of removing it. */
-static inline bool instance_is_retained(const struct instance *i)
+/* Returns whether an operator has drained the instance of a client that keeps renewing. That client would register it
+ * again after an expiry, without the drain. Its own drain is DRAIN_STOPPING. */
+static inline bool instance_keeps_drain(const struct instance *i)
 {
+    return (i->drains & DRAIN_PLAIN) != 0 && attribute_count(i->spec, ATTRIBUTE_HOLDER) > 0;
+}
+/* Returns for how long lease expiry leaves the instance in STATE_LOST, for its drain or for protection mode. */
+static inline uint32_t instance_retention_ms(const struct instance *i)
+{
+    if (instance_keeps_drain(i))
+        return SILENCE_MAX_S * 1000;
     bool is_drained = i->drains != 0 || i->is_host_drained;
-    return i->service->policy.protect_threshold > 0 && i->has_passed && !is_drained;
+    bool may_be_protected = i->service->policy.protect_threshold > 0 && i->has_passed && !is_drained;
+    return may_be_protected ? i->service->policy.protect_time_ms : 0;
 }
 /* Returns when the instance is removed unless renewed: lease expiry plus any retention, or UINT64_MAX for never. */
 static inline uint64_t instance_end_ms(const struct instance *i)
 {
-    if (i->deadline_ms != UINT64_MAX && instance_is_retained(i))
-        return i->deadline_ms + i->service->policy.protect_time_ms;
-    return i->deadline_ms;
+    if (i->deadline_ms == UINT64_MAX)
+        return UINT64_MAX;
+    return i->deadline_ms + instance_retention_ms(i);
 }
 /* Returns when the instance's flap suppression or lost state times out, or UINT64_MAX if it has no such timeout. */
 uint64_t instance_state_end_ms(const struct instance *i);

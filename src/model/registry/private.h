@@ -3,6 +3,7 @@
 #define MODEL_REGISTRY_PRIVATE_H
 
 #include "base/wheel.h"
+#include "model/registry/lease/hosts.h"
 #include "model/registry/override/override.h"
 #include "model/registry/quota/account.h"
 #include "model/registry/registry.h"
@@ -26,6 +27,9 @@ struct registry {
     struct accounts accounts;         /* What each token uses. */
     registry_verify_fn *verify;       /* May be NULL. */
     void *verify_arg;
+    registry_may_write_fn *may_write; /* May be NULL. */
+    void *may_write_arg;
+    struct client_hosts hosts;
     struct registry_counts counts;
     struct setting_table settings;
     bool is_override_dirty;                  /* overrides_apply has work to do. */

@@ -95,6 +95,7 @@ void registry_free(struct registry *r)
         return;
     registry_free_dead(r);
     syncs_free(r);
+    hosts_fini(&r->hosts);
     settings_free(r);
     free_entries(r);
     LIST_WHILE_FIRST (struct service_entry, s, &r->order, link) {

@@ -156,6 +156,19 @@ void registry_set_lease_slack(struct registry *r, uint32_t slack_ms);
 typedef int registry_verify_fn(void *arg, const struct event *ev, struct err *e);
 /* Sets a function that can reject a new or changed EVENT_REGISTER with checks by returning ERR_BADARG. */
 void registry_set_verifier(struct registry *r, registry_verify_fn *fn, void *arg);
+/* Sets a function that returns whether a token may still write a service. If not, its silent instances expire. */
+typedef bool registry_may_write_fn(void *arg, const char *token, const char *service);
+void registry_set_rights(struct registry *r, registry_may_write_fn *fn, void *arg);
+
+struct silence_counts {
+    uint32_t n_hosts, n_silent; /* of the hosts whose clients keep instances registered */
+    bool is_mass;               /* Most of them, and at least two, are silent. */
+};
+struct silence_counts registry_silence_counts(const struct registry *r);
+/* Calls `report`, which must not change the registry, for each host that is silent, or may have been at the previous
+ * call. Call it regularly, because it also frees the hosts that have no instance. */
+typedef void host_report_fn(void *arg, const char *host, bool is_silent, uint32_t n_instances);
+void registry_report_hosts(struct registry *r, host_report_fn *report, void *arg);
 
 /* Processes one event and appends its effects to `out`, which the caller clears. Each event with a nonzero request ID
  * gets exactly one EFFECT_REPLY; an invalid request gets an error reply and does not fail the step.

@@ -29,7 +29,8 @@ static bool is_recent(const struct registry *r, const struct instance_spec *d, c
 static void restore_health(const struct registry *r, struct entry *e, const struct store_record *rec)
 {
     enum instance_state saved = (enum instance_state)rec->state;
-    if (is_recent(r, e->pub.spec, rec) && instance_state_is_served(saved))
+    bool is_credible = e->pub.is_silent || is_recent(r, e->pub.spec, rec); /* No report will come, but a probe. */
+    if (is_credible && instance_state_is_served(saved))
         checks_restore(e->pub.checks, saved);
     else /* A check's initial status must not revive an instance that has failed since its registration. */
         checks_restore(e->pub.checks, STATE_STARTING);
@@ -48,6 +49,8 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
     int rc = effects_reserve(out, 1, 0);
     if (rc == 0)
         rc = spec_with_check_tags(rec->spec, tags, &spec);
+    if (rc == 0)
+        rc = hosts_prepare(r, spec);
     if (rc == 0)
         rc = checks_alloc(spec, &checks);
     if (rc != 0) {

@@ -94,6 +94,12 @@ static inline bool nodes_may_use(const struct node_list *nodes, enum feature fea
     return nodes_feature_level(nodes) >= (uint32_t)feature;
 }
 
+/* Returns the host that the attribute KEEPER names for this server's local clients. `nodes` may be NULL. */
+static inline const char *nodes_own_host(const struct node_list *nodes)
+{
+    return nodes == NULL || nodes->is_one_host ? "localhost" : nodes->self->name;
+}
+
 /* Why an instance is drained. A member named `drains` holds a set of these bits, and the stores hold it as a number.
  * Release 1.0 reads any number but 0 as DRAIN_PLAIN. */
 enum drain {

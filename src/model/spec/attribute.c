@@ -19,7 +19,7 @@
 #define MANY(KEYWORD, field, syntax, option, placeholder, help, ...)                                                   \
     {.keyword = #KEYWORD, .name = #field, .usage = syntax, .is_repeatable = true, __VA_ARGS__},
 
-const struct attribute attribute_table[N_REGISTER_OPTIONS] = {REGISTER_OPTIONS(ONE, MANY)};
+const struct attribute attribute_table[N_REGISTER_OPTIONS] = {ALL_OPTIONS(ONE, MANY)};
 
 const struct spec_extra *spec_extra(const struct instance_spec *d)
 {
@@ -164,6 +164,51 @@ bool spec_is_imported(const struct instance_spec *d)
     return spec_meta(d, META_ETCD_KEY) != NULL;
 }
 
+/* ── silent clients ── */
+
+bool spec_has_keeper(const struct instance_spec *d)
+{
+    return d->has_extra && attribute_count(d, ATTRIBUTE_KEEPER) > 0;
+}
+
+bool spec_is_silent(const struct instance_spec *d)
+{
+    return d->has_extra && attribute_count(d, ATTRIBUTE_SILENT) > 0;
+}
+
+bool spec_has_port_probe(const struct instance_spec *d)
+{
+    if (!spec_is_silent(d) || d->n_checks == 0)
+        return false;
+    bool is_last_check = strcmp(d->more->checks[d->n_checks - 1].text, PORT_PROBE) == 0;
+    return is_last_check && strcmp(attribute_text(d, ATTRIBUTE_SILENT), SILENT_PROBED) == 0;
+}
+
+const char *attribute_silent_reason(const char *silent)
+{
+    if (strcmp(silent, SILENT_CHECKED) == 0)
+        return "its client is silent; it stays while its checks pass";
+    if (strcmp(silent, SILENT_PROBED) == 0)
+        return "its client is silent; it stays if its port is open and it cannot be spared, or if most hosts are "
+               "silent";
+    return "its client is silent, and the server cannot probe it; it stays only if most hosts are silent";
+}
+
+const char *spec_keeper_host(const struct instance_spec *d)
+{
+    const char *keeper = attribute_text(d, ATTRIBUTE_KEEPER);
+    const char *at = strrchr(keeper, '@');
+    return at != NULL ? at + 1 : keeper;
+}
+
+char *spec_keeper_token(const struct instance_spec *d, char out[KEEPER_MAX + 1])
+{
+    char *at = strrchr(strcpy(out, attribute_text(d, ATTRIBUTE_KEEPER)), '@');
+    if (at != NULL)
+        *at = '\0';
+    return out;
+}
+
 /* ── host-bound instances ── */
 
 const char *spec_local_node(const struct instance_spec *d)
@@ -278,12 +323,20 @@ static bool is_same_attribute(const struct instance_spec *a, const struct instan
     return true;
 }
 
+static size_t n_registered_checks(const struct instance_spec *d)
+{
+    return spec_has_port_probe(d) ? d->n_checks - 1U : d->n_checks;
+}
+
 bool spec_same_checks(const struct instance_spec *a, const struct instance_spec *b)
 {
-    for (size_t i = 0; i < a->n_checks && i < b->n_checks; i++)
+    size_t n = n_registered_checks(a);
+    if (n != n_registered_checks(b))
+        return false;
+    for (size_t i = 0; i < n; i++)
         if (strcmp(a->more->checks[i].text, b->more->checks[i].text) != 0)
             return false;
-    return a->n_checks == b->n_checks;
+    return true;
 }
 
 bool spec_same_author(const struct instance_spec *a, const struct instance_spec *b)
@@ -298,6 +351,8 @@ bool spec_same_author(const struct instance_spec *a, const struct instance_spec 
 /* Returns whether the attribute is about the client that keeps the instance registered, and not about the instance. */
 static bool describes_lease(enum attribute_id id)
 {
+    if (attribute_table[id].is_internal)
+        return true;
     return id == ATTRIBUTE_RENEW_TIMEOUT || id == ATTRIBUTE_SOURCE || id == ATTRIBUTE_HOLDER;
 }
 

@@ -13,7 +13,14 @@
 
 #define RENEW_TIMEOUT_DEFAULT "10" /* seconds; for the clients that keep renewing */
 #define SOURCE_MAX            200  /* bytes */
+#define KEEPER_MAX            160  /* bytes */
 #define HOLDER_MAX            64   /* bytes */
+
+/* The values of SILENT. */
+#define SILENT_CHECKED  "checked"  /* The server runs a health check of the instance. */
+#define SILENT_PROBED   "probed"   /* It has added PORT_PROBE as the last check. */
+#define SILENT_UNPROBED "unprobed" /* It cannot confirm the instance. */
+#define PORT_PROBE      "tcp://"
 
 /* ONE defines a single value, and MANY a repeatable one. The columns are:
  *
@@ -62,21 +69,31 @@
         "identifies the client that renews the lease (default: a unique name for run and --keep)", \
         .type = ATTR_STRING, .max = HOLDER_MAX)
 
+/* Attributes that only the server sets. They are stored and listed, but no interface accepts them. */
+#define INTERNAL_ATTRIBUTES(ONE) \
+    ONE(KEEPER, keeper, "", "", NULL, "TOKEN@HOST of a client whose silence makes the server probe the instance", \
+        .type = ATTR_STRING, .max = KEEPER_MAX, .is_internal = true) \
+    ONE(SILENT, silent, "", "", NULL, "set while that client is silent: checked, probed (by TCP) or unprobed", \
+        .type = ATTR_STRING, .max = sizeof(SILENT_UNPROBED), .is_internal = true)
+
 /* All options of REGISTER. ID, TTL and SESSION are parsed like attributes, but each interface treats them specially. */
-#define REGISTER_OPTIONS(ONE, MANY) \
+#define OPTIONS_WITH(ONE, MANY, INTERNAL) \
     ONE(ID, id, "ID id", "id", "ID", "instance ID (default: derived from the address and port)", .type = ATTR_STRING) \
     ONE(TTL, ttl, "TTL duration", "ttl", "DURATION", \
         "lease duration, such as 30s; 0 is permanent (default: set by the server)", .type = ATTR_STRING) \
     ATTRIBUTE_TABLE(ONE, MANY) \
+    INTERNAL_ATTRIBUTES(INTERNAL) \
     ONE(SESSION, session, "SESSION", "session", NULL, "shorten the lease when the connection closes", .type = ATTR_FLAG)
 /* clang-format on */
 
 #define ATTRIBUTE_SKIP(...)
+#define REGISTER_OPTIONS(ONE, MANY)  OPTIONS_WITH(ONE, MANY, ATTRIBUTE_SKIP)
+#define ALL_OPTIONS(ONE, MANY)       OPTIONS_WITH(ONE, MANY, ONE)
 #define ATTRIBUTE_ENUM(keyword, ...) ATTRIBUTE_##keyword,
-enum attribute_id { REGISTER_OPTIONS(ATTRIBUTE_ENUM, ATTRIBUTE_ENUM) N_REGISTER_OPTIONS };
+enum attribute_id { ALL_OPTIONS(ATTRIBUTE_ENUM, ATTRIBUTE_ENUM) N_REGISTER_OPTIONS };
 _Static_assert(N_REGISTER_OPTIONS <= 32, "sets of attributes are 32-bit masks");
 
-/* Iterates over the rows of ATTRIBUTE_TABLE. */
+/* Iterates over the rows of ATTRIBUTE_TABLE and INTERNAL_ATTRIBUTES. */
 #define ATTRIBUTE_FOREACH(id) for (enum attribute_id id = ATTRIBUTE_TTL + 1; id < ATTRIBUTE_SESSION; id++)
 
 #define ATTRIBUTE_FLAG_SET "yes" /* the text of a flag that is set */
@@ -93,7 +110,7 @@ struct attribute {
     uint16_t input;              /* the offset of a single value in struct spec_input */
     /* Offset of its uint16_t member in struct instance_spec, or 0 if it has none. Stores give such members a column. */
     uint16_t member;
-    bool is_repeatable;
+    bool is_repeatable, is_internal;
     bool is_folded; /* the string is normalized by label_fold */
 };
 extern const struct attribute attribute_table[N_REGISTER_OPTIONS];
@@ -110,6 +127,15 @@ uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 #define SOURCE_STOPPING "stopping "
 /* Returns a SOURCE without that prefix, such as "container web1 on app1". The result points into `source`. */
 const char *attribute_source_origin(const char *source);
+
+/* See INTERNAL_ATTRIBUTES. */
+bool spec_has_keeper(const struct instance_spec *d);
+bool spec_is_silent(const struct instance_spec *d);
+bool spec_has_port_probe(const struct instance_spec *d);
+const char *attribute_silent_reason(const char *silent); /* Explains a value of SILENT. The text is static. */
+/* Return the parts of a KEEPER that is set. The host belongs to `d`, and the token is `out`. */
+const char *spec_keeper_host(const struct instance_spec *d);
+char *spec_keeper_token(const struct instance_spec *d, char out[KEEPER_MAX + 1]);
 
 /* One value of any attribute, as attribute_add accepts it. The strings point into the spec or into `buffer`. */
 struct attribute_item {

@@ -91,6 +91,8 @@ bool spec_is_checked_by_server(const struct instance_spec *d, const struct check
 {
     if (d->n_checks == 0)
         return spec_has_health_check(d, fallback);
+    if (spec_has_port_probe(d))
+        return false;
     for (size_t k = 0; k < d->n_checks; k++)
         if (!d->more->checks[k].has_tag && !d->more->checks[k].is_delegated)
             return true;

@@ -16,6 +16,7 @@
 
 #define SERVICE_NAME_MAX 62 /* Leaves space in the DNS label for a leading '_', as in _web._tcp. */
 #define NODE_NAME_MAX    63
+#define SPEC_CHECKS_MAX  64 /* the highest configurable limit */
 #define INSTANCE_ID_MAX  63
 /* Only tags that are valid DNS names (tag_is_name) can be queried in DNS. Other tags appear only in the APIs. */
 #define TAG_MAX         4096
@@ -116,7 +117,7 @@ struct region_input {
 struct spec_input {
     /* The single values as text (id, weight, region, ...), or NULL for the default. The default ID is derived from the
      * address and the port. spec_new ignores `ttl` and `session`. */
-    REGISTER_OPTIONS(SPEC_INPUT_MEMBER, ATTRIBUTE_SKIP)
+    ALL_OPTIONS(SPEC_INPUT_MEMBER, ATTRIBUTE_SKIP)
     const char *address; /* "10.0.0.5", "2001:db8::1", both separated by a comma, or a host name. */
     const char *port;    /* decimal text, 0..65535; 0 means none or unknown */
     uint32_t lease_ms;   /* 0 for permanent. The caller has already applied the default and the limits. */
@@ -192,7 +193,7 @@ char *check_default_id(const char *service_id, size_t k, size_t n, char out[CHEC
 const char *spec_check_id(const struct instance_spec *d, size_t k, char buffer[CHECK_ID_SIZE]);
 /* Compares only the addresses or host name, and the port. */
 bool spec_same_endpoint(const struct instance_spec *a, const struct instance_spec *b);
-bool spec_same_checks(const struct instance_spec *a, const struct instance_spec *b);
+bool spec_same_checks(const struct instance_spec *a, const struct instance_spec *b); /* Disregards a PORT_PROBE. */
 bool spec_same_author(const struct instance_spec *a, const struct instance_spec *b);
 /* Returns the rarely used attributes, or an all-zero struct if the spec has none. */
 const struct spec_extra *spec_extra(const struct instance_spec *d);
@@ -233,7 +234,7 @@ int spec_verify_tag_checks(const struct instance_spec *d, struct err *e) MUST_CH
 int spec_with_check_tags(struct instance_spec *d, const char *tags, struct instance_spec **out) MUST_CHECK;
 /* Returns whether any check affects health. `fallback` applies if `d` has no checks, and may be NULL. */
 bool spec_has_health_check(const struct instance_spec *d, const struct check_spec *fallback);
-/* Like spec_has_health_check, but disregards delegated checks, which cannot notice that the client has died. */
+/* Like spec_has_health_check, but disregards delegated checks and the port probe of a silent instance. */
 bool spec_is_checked_by_server(const struct instance_spec *d, const struct check_spec *fallback);
 
 /* Writes `n` in decimal without a NUL and returns the end. printf would take a quarter of a registration's CPU time. */

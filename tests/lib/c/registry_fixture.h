@@ -8,7 +8,7 @@
  * Commands (quote a value that contains spaces, as in key="two words"):
  *     at T                       advances the clock to T
  *     register SERVICE ID|- ADDRESS PORT [ttl= weight= priority= tag= meta=k=v port=name:number check=
- *                                         session= imported=yes check_tags=a,b author=]
+ *                                         session= imported=yes check_tags=a,b author= holder= keeper= silent=]
  *     renew SERVICE ID | deregister SERVICE ID [hold=T] | drain SERVICE ID | undrain SERVICE ID
  *     report SERVICE ID STATUS [note check=] | probe SERVICE ID INDEX STATUS [output] [epoch=N] | close SESSION
  *     set SERVICE [ID] [weight= priority= answer= reset=yes force=yes] | host HOST [reason= reset=yes]

@@ -114,6 +114,7 @@ def reboot(site):
     site.note(f"{host.address} shuts down")
     host.agent.stop(signal.SIGINT)
     for instance in site.select(host=host):
+        site.allow(instance.names, instance.address, 0)  # A sample may resolve before the stop, and connect after it.
         instance.process.terminate()
     for instance in site.select(host=host):
         instance.process.wait()

@@ -2,6 +2,7 @@
 
 import os
 import pathlib
+import re
 import signal
 import subprocess
 import sys
@@ -147,12 +148,13 @@ def test_a_silent_agent_is_treated_like_a_silent_rollcall_run(server, start_agen
     wait_served(s, "web", "127.0.0.3")
     assert "no renewal for 1s" in s.log()
     assert served(s, "last") == ["127.0.0.2"]
-    before = revisions(s, "web")
+    before = len(s.log())
     failing = {"http": f"http://{target.endpoint}/200?delay=0.3", "expect": 204, "interval": "1h"}
     put(files, "web.json", {**short, "check": failing})
     agent.start()
     wait_until(lambda: [pairs(c)["status"] for i in listed(s, "web") for c in i["checks"]] == ["critical"])
-    assert revisions(s, "web") == before
+    wait_until(lambda: not any(i["silent"] for i in listed(s, "web")))
+    assert not re.search(r"service=web .*=passing", s.log()[before:])
     target.shutdown()
 
 

@@ -9,7 +9,7 @@ import drill
 from drill_judge import DEAD_ADDRESS, OUTAGE, SAMPLE_S, Allowance, Record, Sample, judge
 
 # The schedule of `make check`. drill_steps.py has all steps.
-STEPS = ["deploy", "reboot", "restart_a_server", "restart_agent", "slow_backends"]
+STEPS = ["deploy", "reboot", "restart_a_server", "restart_agent", "slow_backends", "block_one_host"]
 
 
 @pytest.mark.extended

@@ -11,7 +11,7 @@ from waiting import stays, wait_until
 
 
 @pytest.mark.parametrize("options, timeout", [([], 10), (["--ttl=5m"], 10), (["--renew-timeout=0"], 0),
-                                              (["--check=ttl 1h"], None)])
+                                              (["--check=ttl 1h"], 10)])
 def test_default(server, options, timeout):
     s = server()
     s.cli("register", "once", "10.0.0.1", 80)

@@ -20,7 +20,7 @@ static const struct api_type *const type_tables[] = {api_native_types, api_consu
 
 /* The help of a repeatable attribute is about one option of the client, so it does not fit a list. */
 #define HELP(keyword, name, usage, option, placeholder, help, ...) [ATTRIBUTE_##keyword] = help,
-static const char *const attribute_help[N_REGISTER_OPTIONS] = {ATTRIBUTE_TABLE(HELP, ATTRIBUTE_SKIP)};
+static const char *const attribute_help[N_REGISTER_OPTIONS] = {ALL_OPTIONS(HELP, ATTRIBUTE_SKIP)};
 
 /* ── words ── */
 

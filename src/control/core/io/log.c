@@ -25,6 +25,8 @@ static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_M
     const struct instance *i = x->u.change.instance;
     enum instance_state old_state = x->u.change.old_state;
     enum instance_state new_state = x->u.change.new_state;
+    if (new_state == STATE_LOST && instance_keeps_drain(i))
+        return "lease expired; the instance is retained for a day, so that its drain lasts";
     if (i->drains != 0)
         return "DRAIN";
     bool was_in_maintenance = old_state == STATE_MAINTENANCE;
@@ -34,7 +36,7 @@ static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_M
     if (i->owner != NULL)
         return effect_health_reason(x, out);
     if (new_state == STATE_LOST) {
-        if (instance_is_retained(i))
+        if (instance_retention_ms(i) > 0)
             return "lease expired; the instance is retained for protect_time";
         return "lease expired, but the removal could not be written to the store";
     }
@@ -196,6 +198,8 @@ void core_log_change(void *arg, const struct effect *x)
         break;
     case CHANGE_REGISTERED:
     case CHANGE_REPLACED:
+        if (spec_is_silent(d))
+            kind = "client_silent";
         log_event(LOG_LEVEL_INFO, kind, "service", s->name, "id", d->id, "address", spec_address(d, text), "port",
                   LOG_NUM(d->port), "state", instance_state_name(x->u.change.new_state), ACTOR_LOG(by), NULL);
         break;

@@ -1,6 +1,7 @@
 /* Connects the core to the prober, keeps the prober's guard current, and logs probes that are delayed. */
 #include "control/core/io/probes.h"
 
+#include <arpa/inet.h>
 #include <string.h>
 
 #include "base/log.h"
@@ -207,9 +208,47 @@ static int refresh_guard(struct probes *p, struct err *e)
     return 0;
 }
 
+/* Returns whether the address leads to this host, or to its containers or virtual machines. */
+static bool is_host_local(const struct hostnet *h, const struct hostnet_ip *ip)
+{
+    if (!hostnet_ip_is_routable(ip) || hostnet_find_address(h, ip) != NULL)
+        return true;
+    for (size_t i = 0; i < h->n_addresses; i++) {
+        const struct hostnet_address *a = &h->addresses[i];
+        if (hostnet_ip_shares_prefix(&a->ip, ip, a->prefix_len) &&
+            hostnet_role(h, hostnet_find_link(h, a->link)) == HOSTNET_GUEST)
+            return true;
+    }
+    return false;
+}
+
+/* Returns whether the job probes the port of another host's instance, at an address that differs here. */
+static bool is_misdirected(const struct probes *p, const struct probe_job *job)
+{
+    char address[ADDRESS_TEXT_MAX];
+    uint8_t bytes[sizeof(struct in6_addr)];
+    if (!spec_has_port_probe(job->spec) || strcmp(job->check_spec->text, PORT_PROBE) != 0)
+        return false;
+    const char *host = spec_keeper_host(job->spec);
+    const char *target = spec_target(job->spec, job->resolved, address);
+    if (strcmp(host, nodes_own_host(p->deps.nodes)) == 0 || strcmp(host, target) == 0)
+        return false;
+    bool is_v6 = strchr(target, ':') != NULL;
+    if (inet_pton(is_v6 ? AF_INET6 : AF_INET, target, bytes) != 1)
+        return host_is_loopback(target);
+    const struct hostnet_ip ip = hostnet_ip(is_v6, bytes);
+    return is_host_local(p->deps.hostnet, &ip);
+}
+
 void probes_run(struct probes *p, const struct probe_job *job)
 {
+    static const struct probe_result misdirected = {
+        .status = CHECK_CRITICAL, .kind = FAILURE_ERROR, .summary = "not probed: the address is local to each host"};
     struct err e;
+    if (is_misdirected(p, job)) {
+        on_done(p, job->probe, &misdirected);
+        return;
+    }
     warn_if_overloaded(p, job);
     int rc = refresh_guard(p, &e);
     if (rc == 0)

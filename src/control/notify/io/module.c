@@ -367,7 +367,7 @@ void alerting_check_certificate(void *alerting, const char *name, uint64_t expir
 {
     struct alerting *n = alerting;
     certificates_report(&n->certificates, name, expiry_us, n->deps.time->wall_us);
-    if (certificates_expiring(&n->certificates, n->deps.time->wall_us) > 0)
+    if (certificates_have_expired(&n->certificates, n->deps.time->wall_us))
         n->certificate_check_ms = clock_earlier(n->certificate_check_ms, n->deps.time->mono_ms + RENEWAL_CHECK_MS);
 }
 
@@ -394,9 +394,39 @@ static void check_local_store(struct alerting *n)
     alerting_report(n, &(struct condition){.subject = "store file", .severity = SEVERITY_CRITICAL, .reason = damage});
 }
 
-/* Checks the store, and has the other modules check themselves and, when due, their certificates. A call within
- * SELF_CHECK_MS of the last check only sets is_check_pending. Every state change wakes the event loop, so an idle
- * server needs no periodic check. */
+static void report_host(void *arg, const char *host, bool is_silent, uint32_t n_instances)
+{
+    char subject[sizeof("host ") + KEEPER_MAX];
+    snprintf(subject, sizeof(subject), "host %s", host);
+    struct condition c = {
+        .subject = subject, .severity = SEVERITY_WARNING, .is_cluster_wide = true, .is_removed = n_instances == 0};
+    if (is_silent)
+        c.reason =
+            "its agent or client has stopped renewing; its instances stay only while the server can confirm them";
+    alerting_report(arg, &c);
+}
+
+static void check_hosts(struct alerting *n)
+{
+    char reason[ERR_TEXT_MAX];
+    struct registry *registry = core_deps(n->deps.core)->registry;
+    const struct silence_counts counts = registry_silence_counts(registry);
+    struct condition c = {.subject = "registration", .severity = SEVERITY_CRITICAL, .is_cluster_wide = true};
+    if (counts.is_mass) {
+        const char *cause = "a blocked registration port, a network fault or a change of tokens";
+        if (certificates_have_expired(&n->certificates, n->deps.time->wall_us))
+            cause = "an expired certificate";
+        snprintf(reason, sizeof(reason), "%u of %u hosts have stopped renewing; the likely cause is %s",
+                 counts.n_silent, counts.n_hosts, cause);
+        c.reason = reason;
+    }
+    alerting_report(n, &c);
+    registry_report_hosts(registry, report_host, n);
+}
+
+/* Checks the store and the hosts, and has the other modules check themselves and, when due, their certificates. A call
+ * within SELF_CHECK_MS of the last check only sets is_check_pending. Every state change wakes the event loop, so an
+ * idle server needs no periodic check. */
 static void run_self_checks(struct alerting *n)
 {
     uint64_t now_ms = n->deps.time->mono_ms;
@@ -405,6 +435,7 @@ static void run_self_checks(struct alerting *n)
         return;
     n->check_ms = now_ms + SELF_CHECK_MS;
     check_local_store(n);
+    check_hosts(n);
     n->deps.daemon.emit(n->deps.daemon.arg, MODULE_SELF_CHECK);
     if (now_ms >= n->certificate_check_ms)
         check_certificates(n);

@@ -51,6 +51,7 @@ struct replica_update {
 static void update_spec(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
+    hosts_note_claim(r, e->pub.spec, c->rec->spec, now_ms);
     if (c->starts_lease) {
         entry_install(r, e, c->rec->spec, c->checks, now_ms);
     } else if (c->kind == CHANGE_TAGS) {
@@ -262,8 +263,9 @@ static int update_prepare(struct registry *r, struct entry *e, const struct stor
     bool is_revived = i->state == STATE_LOST && rec->state != STATE_LOST;
     bool needs_lease = is_new_spec || is_revived || i->owner != NULL;
     out->starts_lease = rec->owner == NULL && needs_lease;
-    if (!out->starts_lease)
-        return 0;
+    int rc = hosts_prepare(r, rec->spec);
+    if (rc != 0 || !out->starts_lease)
+        return rc;
     return checks_alloc(rec->spec, &out->checks);
 }
 

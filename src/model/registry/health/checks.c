@@ -48,7 +48,8 @@ void checks_clear(struct instance_checks *checks)
     checks->n_suppressions = 0;
     checks->flap_ms = checks->suppressed_until_ms = 0;
     checks->renew_by_ms = 0;
-    checks->is_overdue = false;
+    checks->is_overdue = checks->is_reassigned = false;
+    checks->extended_s = 0;
     spec_unref(checks->owner);
     checks->owner = NULL;
     checks->specs = NULL;
@@ -151,7 +152,7 @@ enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms)
     if (e->pub.state == STATE_LOST)
         return STATE_LOST;
     bool is_expired = e->pub.deadline_ms <= now_ms;
-    if (is_expired && instance_is_retained(&e->pub))
+    if (is_expired && instance_retention_ms(&e->pub) > 0)
         return STATE_LOST;
     if (e->pub.drains != 0)
         return STATE_DRAINING;

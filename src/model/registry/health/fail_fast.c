@@ -3,10 +3,11 @@
 #include "model/registry/health/fail_fast.h"
 
 #include "model/registry/entry.h"
+#include "model/registry/lease/silence.h"
 #include "model/registry/private.h"
 #include "model/registry/write/op.h"
 
-#define TAG_SEARCH_STEPS 2000 /* Bounds the cost of a mass failure in a large service. */
+#define SEARCH_STEPS 2000 /* Bounds the cost of a mass failure in a large service. */
 
 /* Returns whether enough of the service remains if `n_excluded` healthy instances leave, in addition to those with a
  * pending write. After refused connections, one instance or another cluster is enough; otherwise half must remain. */
@@ -46,31 +47,43 @@ bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind)
     return !is_relied_on(i) || service_has_margin(i->service, 1, kind);
 }
 
-/* Returns whether another instance serves the tag. It gives up, with false, when it has used up *n_steps. */
-static bool has_other_holder(const struct instance *i, const char *tag, int *n_steps)
+/* Returns whether the instance has the tag, and no pending write takes it. */
+static bool keeps_tag(const struct instance *i, const char *tag)
+{
+    for (size_t k = 0; k < i->spec->n_tags; k++)
+        if (label_equal(i->spec->more->tags[k], tag))
+            return !is_losing_tag(i, tag);
+    return false;
+}
+
+/* Returns whether another instance that `counts` serves the tag or, if that is NULL, the service. It gives up, with
+ * false, when it has used up *n_steps. */
+static bool has_substitute(const struct instance *i, const char *tag, instance_test_fn *counts, int *n_steps)
 {
     LIST_FOR_EACH (const struct instance, other, &i->service->ordered, link) {
         *n_steps -= 1 + other->spec->n_tags;
         if (*n_steps < 0)
             return false;
-        if (other == i || !is_staying(other) || is_losing_tag(other, tag))
+        if (other == i || !is_staying(other))
             continue;
-        for (size_t k = 0; k < other->spec->n_tags; k++)
-            if (label_equal(other->spec->more->tags[k], tag))
-                return true;
+        bool serves_name = tag == NULL || keeps_tag(other, tag);
+        if (serves_name && (counts == NULL || counts(other)))
+            return true;
     }
     return false;
 }
 
-bool instance_is_last_with_any_tag(const struct instance *i)
+bool instance_is_last_of_a_name(const struct instance *i, instance_test_fn *counts)
 {
-    int n_steps = TAG_SEARCH_STEPS;
+    int n_steps = SEARCH_STEPS;
     for (size_t k = 0; k < i->spec->n_tags; k++) {
         const char *tag = i->spec->more->tags[k];
-        if (tag_is_name(tag) && !has_other_holder(i, tag, &n_steps))
+        if (tag_is_name(tag) && !has_substitute(i, tag, counts, &n_steps))
             return true;
     }
-    return false;
+    if (counts == NULL) /* This needs no search, which would be long after a mass failure. */
+        return i->service->n_served == (uint32_t)instance_is_healthy(i);
+    return !has_substitute(i, NULL, counts, &n_steps);
 }
 
 /* A tag check waits only for the sake of its own tag's name, and never after a definite response. */
@@ -80,21 +93,25 @@ static uint32_t tag_patience_ms(const struct instance *i, const struct check_spe
     const char *tag = check_tag(check, text);
     if (kind != FAILURE_TIMEOUT || !spec_has_check_tag(i->spec, tag))
         return 0;
-    int n_steps = TAG_SEARCH_STEPS;
-    return has_other_holder(i, tag, &n_steps) ? 0 : CHECK_DEFAULT_TIMEOUT_MS;
+    int n_steps = SEARCH_STEPS;
+    return has_substitute(i, tag, NULL, &n_steps) ? 0 : CHECK_DEFAULT_TIMEOUT_MS;
+}
+
+static uint32_t health_patience_ms(const struct instance *i, enum failure_kind kind)
+{
+    if (!service_has_margin(i->service, 1, kind))
+        return CHECK_PATIENCE_MS;
+    if (kind == FAILURE_TIMEOUT && instance_is_last_of_a_name(i, NULL))
+        return CHECK_DEFAULT_TIMEOUT_MS;
+    return 0;
 }
 
 uint32_t instance_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind)
 {
     if (!is_relied_on(i))
         return 0;
-    if (check->has_tag)
-        return tag_patience_ms(i, check, kind);
-    if (!service_has_margin(i->service, 1, kind))
-        return CHECK_PATIENCE_MS;
-    if (kind == FAILURE_TIMEOUT && instance_is_last_with_any_tag(i))
-        return CHECK_DEFAULT_TIMEOUT_MS;
-    return 0;
+    uint32_t usual_ms = check->has_tag ? tag_patience_ms(i, check, kind) : health_patience_ms(i, kind);
+    return i->is_silent ? silence_patience_ms(i, check, kind, usual_ms) : usual_ms;
 }
 
 uint32_t instance_retry_timeout_ms(const struct instance *i, const struct check_spec *check)

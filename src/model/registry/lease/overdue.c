@@ -9,6 +9,7 @@
 
 #include "base/clock.h"
 #include "model/registry/entry.h"
+#include "model/registry/lease/silence.h"
 
 uint32_t renew_timeout_ms(const struct instance_spec *d)
 {
@@ -88,11 +89,11 @@ void overdue_postpone(struct entry *e, uint64_t now_ms)
     e->pub.checks->renew_by_ms = now_ms + RETRY_MS;
 }
 
-void overdue_expire(struct entry *e, uint64_t now_ms)
+void overdue_expire(struct registry *r, struct entry *e, uint64_t now_ms)
 {
     if (overdue_due_ms(e) > now_ms)
         return;
-    if (instance_may_fail_fast(&e->pub, FAILURE_TIMEOUT))
+    if (!silence_defers_overdue(r, e, now_ms) && instance_may_fail_fast(&e->pub, FAILURE_TIMEOUT))
         set_overdue(e->pub.checks);
     else
         overdue_postpone(e, now_ms);

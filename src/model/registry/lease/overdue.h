@@ -24,7 +24,7 @@ void overdue_extend(struct entry *e, uint64_t resumed_ms);
 uint64_t overdue_due_ms(const struct entry *e);
 /* If RENEW_TIMEOUT has ended, marks the renewal as overdue, which makes the instance critical. If the service cannot
  * spare the instance, it extends the countdown by RETRY_MS instead. */
-void overdue_expire(struct entry *e, uint64_t now_ms);
+void overdue_expire(struct registry *r, struct entry *e, uint64_t now_ms);
 /* Clears is_overdue, and makes RENEW_TIMEOUT end RETRY_MS from now. The entry must have check state. */
 void overdue_postpone(struct entry *e, uint64_t now_ms);
 

@@ -9,13 +9,14 @@
 #include "model/registry/health/check_tags.h"
 #include "model/registry/health/checks.h"
 #include "model/registry/lease/overdue.h"
+#include "model/registry/lease/silence.h"
 #include "model/registry/private.h"
 #include "model/registry/quota/enforce.h"
 
 #define PACE_MS 100 /* Delay of a health change that waits for others of its author (quota_paces_health). */
 
-/* Returns when a registered instance expires, or its flap suppression, its retention or its RENEW_TIMEOUT ends. While
- * the quota postpones its recovery, that is tried again regularly. */
+/* Returns when a registered instance expires, or its flap suppression, its retention or its RENEW_TIMEOUT ends, or its
+ * client counts as silent. While the quota postpones its recovery, that is tried again regularly. */
 static uint64_t timeout_ms(const struct entry *e, uint64_t now_ms)
 {
     uint64_t end_ms = instance_state_end_ms(&e->pub);
@@ -25,6 +26,7 @@ static uint64_t timeout_ms(const struct entry *e, uint64_t now_ms)
         end_ms = MAX(end_ms, (uint64_t)e->retry_ms);
     else
         end_ms = MIN(end_ms, e->pub.deadline_ms);
+    end_ms = MIN(end_ms, MAX(silence_due_ms(e), (uint64_t)e->retry_ms));
     return clock_earlier(end_ms, overdue_due_ms(e));
 }
 

@@ -37,11 +37,13 @@ int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
         return rc;
     spec_unref(op->spec);
     op->spec = tagged;
-    rc = checks_alloc(op->spec, &op->checks);
+    rc = hosts_prepare(r, op->spec);
+    if (rc == 0)
+        rc = checks_alloc(op->spec, &op->checks);
     if (rc != 0)
         return rc;
     op->drains = op_resulting_drains(op);
-    if (op->cause == OP_ADOPT)
+    if (op->cause == OP_ADOPT || op->cause == OP_SILENCE)
         op->state = instance_own_state(&e->pub);
     else if (op->drains != 0)
         op->state = STATE_DRAINING;
@@ -94,22 +96,39 @@ static void reply_unwritten(struct registry *r, const struct op *op, const struc
                     "cannot write the %s to the store; nothing has changed, try again", what);
 }
 
+/* Installs the spec and the checks of a put. That restarts the lease and RENEW_TIMEOUT, except for OP_SILENCE. */
+static void install_put(struct registry *r, struct op *op, uint64_t now_ms)
+{
+    struct entry *e = op->entry;
+    uint64_t renew_by_ms = e->pub.checks != NULL ? e->pub.checks->renew_by_ms : 0;
+    bool was_overdue = instance_is_overdue(&e->pub);
+    entry_install(r, e, op->spec, op->checks, now_ms);
+    op->checks = NULL;
+    if (op->cause != OP_SILENCE) {
+        e->pub.deadline_ms = lease_end(r, e, binding_is_closed(op->binding), now_ms);
+        return;
+    }
+    e->pub.checks->renew_by_ms = renew_by_ms;
+    e->pub.checks->is_overdue = was_overdue;
+}
+
 void put_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                struct effects *out)
 {
     struct entry *e = op->entry;
     if (update->kind != UPDATE_DONE) {
+        if (op->cause == OP_SILENCE)
+            e->retry_ms = now_ms + RETRY_MS;
         reply_unwritten(r, op, update, "registration", out);
         return;
     }
     struct instance_spec *old_spec = e->pub.spec;
     enum instance_state old_state = e->pub.state;
     enum change_kind kind = change_kind_between(old_spec, op->spec);
-    entry_install(r, e, op->spec, op->checks, now_ms);
-    op->checks = NULL;
+    hosts_note_claim(r, old_spec, op->spec, now_ms);
+    install_put(r, op, now_ms);
     if (old_spec == NULL)
         entry_append(r, e, now_ms);
-    e->pub.deadline_ms = lease_end(r, e, binding_is_closed(op->binding), now_ms);
     if (op->cause == OP_REGISTER)
         entry_bind(r, e, &op->binding);
     else if (binding_is_closed(e->binding))

@@ -76,6 +76,8 @@ static struct check_state *inherit_check(const struct entry *e, const struct ins
         return NULL;
     }
     check_begin(out, spec, now_ms);
+    if (k + 1 == check_owner->n_checks && spec_has_port_probe(check_owner))
+        out->status = CHECK_PASSING; /* The instance is healthy until that probe says otherwise. */
     if (instance_n_checks(&e->pub) == 0)
         return NULL;
     int i = previous_check(e->pub.checks->owner, check_owner, k);
@@ -213,8 +215,8 @@ void entry_install(struct registry *r, struct entry *e, struct instance_spec *sp
             checks_attach(checks, check_owner, ++r->next_epoch);
         begin_checks(e, checks, now_ms);
         checks_replace(e, checks);
-    } else if (renew_timeout_ms(spec) > 0) {
-        checks_replace(e, checks); /* It holds no checks, but the state of the timeout. */
+    } else if (renew_timeout_ms(spec) > 0 || spec_is_silent(spec)) {
+        checks_replace(e, checks); /* It holds no checks, but the state of the timeout and the silence. */
     } else {
         checks_clear(e->pub.checks);
         checks_free(checks);

@@ -117,19 +117,14 @@ enum change_kind removal_kind(const struct op *op)
     return CHANGE_DEREGISTERED;
 }
 
-/* Returns whether the registry retries the write until it commits: a lease expiry, a removal by `remove=`, or a health
- * change. */
-static bool is_forced(enum op_cause cause)
-{
-    return cause == OP_REPORT || cause == OP_EXPIRE || cause == OP_REMOVE || cause == OP_STATE;
-}
-
 struct effect *op_send(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out)
 {
     struct effect *at = effects_add(out, EFFECT_PERSIST);
     op->kind = kind;
     op->ticket = ++r->next_ticket;
     map_insert(&r->ops, &op->node, ticket_hash(r, op->ticket));
+    if (op->cause == OP_SILENCE)
+        r->hosts.n_writes++;
     at->u.persist = (struct store_op){.ticket = op->ticket, .kind = kind, .revision = r->revision};
     return at;
 }
@@ -189,7 +184,7 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
     to->state = (uint8_t)op->state;
     to->drains = op->drains;
     to->hold_ms = op->hold_ms;
-    to->is_forced = is_forced(op->cause);
+    to->is_forced = op->cause == OP_REPORT || op_is_internal(op);
     if (r->options.is_shared)
         add_cluster_fields(op, to);
 }
@@ -197,6 +192,8 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
 void op_untrack(struct registry *r, struct op *op)
 {
     map_remove(&r->ops, &op->node);
+    if (op->cause == OP_SILENCE)
+        r->hosts.n_writes--;
     quota_unreserve(r, op);
     if (op->entry != NULL)
         op->entry->pending = NULL;

@@ -22,6 +22,7 @@
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/lease/session.h"
+#include "model/registry/lease/silence.h"
 #include "model/registry/lease/timer.h"
 #include "model/registry/private.h"
 #include "model/registry/write/commit.h"
@@ -125,9 +126,7 @@ void op_restart(struct registry *r, struct op *op, uint64_t now_ms, struct effec
         spec_unref(op->spec);
         op->spec = NULL;
     }
-    bool is_internal =
-        op->cause == OP_EXPIRE || op->cause == OP_REMOVE || op->cause == OP_STATE || op->cause == OP_STRAND;
-    if (is_internal) {
+    if (op_is_internal(op) || op->cause == OP_STRAND) {
         op_end(r, op, now_ms, out);
         return;
     }
@@ -164,9 +163,23 @@ static bool find_due_change(const struct entry *e, uint64_t now_ms, enum op_caus
         *cause = OP_REMOVE;
     else if (needs_state_write(e, now_ms))
         *cause = OP_STATE;
+    else if (may_retry && silence_due_ms(e) <= now_ms)
+        *cause = OP_SILENCE;
     else
         return false;
     return true;
+}
+
+/* Allocates what the write of a due change needs. Returns 0 or ERR_NOMEM. */
+static int prepare_due_change(struct registry *r, struct op *op, uint64_t now_ms)
+{
+    char tags[CHECK_TAGS_SIZE];
+    if (op->cause == OP_STATE)
+        return check_tags_prepare(r, op, instance_checked_tags(&op->entry->pub, tags), now_ms);
+    if (op->cause != OP_SILENCE)
+        return 0;
+    int rc = silence_begin(op->entry, &op->spec);
+    return rc != 0 ? rc : put_prepare(r, op, now_ms);
 }
 
 /* Applies the timeouts of a registered entry, and starts the write that is due, if any. The write uses the operation
@@ -185,25 +198,25 @@ static int start_due_change(struct registry *r, struct entry *e, struct op **spa
     int rc = checks_expire(e, now_ms);
     if (rc != 0)
         return rc;
-    overdue_expire(e, now_ms);
+    overdue_expire(r, e, now_ms);
     if (r->options.is_shared)
         checks_reconsider(e, now_ms);
+    silence_update_lease(r, e, now_ms, out);
     enum op_cause cause;
     if (!find_due_change(e, now_ms, &cause))
         return 0;
     struct op *op = *spare;
-    if (cause == OP_STATE) {
-        char tags[CHECK_TAGS_SIZE];
-        rc = check_tags_prepare(r, op, instance_checked_tags(&e->pub, tags), now_ms);
-        if (rc != 0 && has_expired_check)
-            return 0; /* The expiry was a change. The timer retries the write in either case. */
-        if (rc != 0)
-            return ERR_NOMEM;
-    }
-    *spare = NULL;
     op->cause = cause;
+    rc = prepare_due_change(r, op, now_ms);
+    if (rc != 0 && has_expired_check)
+        return 0; /* The expiry was a change. The timer retries the write in either case. */
+    if (rc != 0)
+        return ERR_NOMEM;
+    *spare = NULL;
     op->drains = e->pub.drains;
-    if (cause == OP_STATE) {
+    if (cause == OP_SILENCE) {
+        op_persist(r, op, STORE_PUT, out);
+    } else if (cause == OP_STATE) {
         op->state = flap_next_state(r, e, now_ms);
         op_write_state(r, op, now_ms, out);
     } else {

@@ -15,6 +15,7 @@
 #include "model/registry/health/results.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/session.h"
+#include "model/registry/lease/silence.h"
 #include "model/registry/names.h"
 #include "model/registry/private.h"
 #include "model/registry/write/commit.h"
@@ -171,7 +172,7 @@ static int register_start(struct registry *r, struct op *op, uint64_t now_ms, st
 
 /* ── requests for an existing instance ── */
 
-/* Starts a RENEW: extends the lease and replies, or rejects it. A lost instance is written to the store again instead.
+/* Starts a RENEW: extends the lease and replies, or rejects it. A lost or silent instance is written again instead.
  * Takes ownership of `op` and returns 0, unless it returns ERR_NOMEM. */
 static int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
@@ -182,6 +183,10 @@ static int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struc
                     e->pub.service->name);
         op_free(r, op);
         return 0;
+    }
+    if (e->pub.is_silent) {
+        int rc = silence_end(e, &op->spec);
+        return rc != 0 ? rc : put_start(r, op, now_ms, out);
     }
     if (e->pub.state == STATE_LOST) {
         if (static_check_write(r, e, &x) != 0) /* The instance will be restored from its service file. */
@@ -265,8 +270,9 @@ static bool has_given_way(const struct instance *i)
     if (i->state == STATE_LOST)
         return true;
     bool is_stopping = (i->drains & DRAIN_STOPPING) != 0;
+    bool is_unheard = i->is_silent || instance_is_overdue(i);
     bool has_holder = attribute_count(i->spec, ATTRIBUTE_HOLDER) > 0;
-    return has_holder && (is_stopping || instance_is_overdue(i));
+    return has_holder && (is_stopping || is_unheard);
 }
 
 /* Replies to a client whose registration another has replaced, and frees `op`. To that client, its own instance is

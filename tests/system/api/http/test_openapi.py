@@ -61,12 +61,12 @@ def test_document_is_valid(api):
 
 
 def test_attributes_are_described(api):
-    table = pathlib.Path(source_path("src/model/spec/attribute.h")).read_text().partition("#define REGISTER_OPTIONS")[0]
+    table = pathlib.Path(source_path("src/model/spec/attribute.h")).read_text().partition("#define OPTIONS_WITH")[0]
     names = set(re.findall(r"(?:ONE|MANY)\([A-Z_]+, (\w+),", table))
     schemas = api.document["components"]["schemas"]
     assert "weight" in names and names <= set(schemas["Instance"]["required"])
     registered = {key.lower() for key in schemas["Registration"]["properties"]}
-    assert {name for name in names if name.replace("_", "") not in registered} == {"node", "client"}
+    assert {name for name in names if name.replace("_", "") not in registered} == {"node", "client", "keeper", "silent"}
     check = schemas["CheckDefinition"]["properties"]
     assert {"HTTP", "TTL", "CheckID", "TLSSkipVerify", "GRPCUseTLS", "FailuresBeforeCritical"} <= set(check)
 

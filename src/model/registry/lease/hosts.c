@@ -1,0 +1,167 @@
+#include "model/registry/lease/hosts.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "model/registry/private.h"
+
+#define CLAIMS       4096
+#define MASS_TAIL_MS 15000 /* Clients retry at least every 5 s. */
+
+struct client_host {
+    struct map_node node;
+    struct list reportable;
+    uint32_t n_instances, n_silent;
+    char name[];
+};
+
+struct claim {
+    uint64_t endpoint, holder; /* hashes */
+    uint64_t at_ms;
+};
+
+/* ── counting ── */
+
+static int hosts_init(struct client_hosts *h)
+{
+    if (h->claims != NULL)
+        return 0;
+    if (h->by_name.buckets == NULL && map_init(&h->by_name) != 0)
+        return ERR_NOMEM;
+    list_init(&h->reportable);
+    h->claims = calloc(CLAIMS, sizeof(*h->claims));
+    return h->claims != NULL ? 0 : ERR_NOMEM;
+}
+
+void hosts_fini(struct client_hosts *h)
+{
+    if (h->by_name.buckets == NULL)
+        return;
+    MAP_FOR_EACH_SAFE (struct client_host, host, &h->by_name, node)
+        free(host);
+    map_fini(&h->by_name);
+    free(h->claims);
+}
+
+/* Returns the host, which is created if necessary, or NULL if memory runs out. */
+static struct client_host *host_get(struct registry *r, const char *name)
+{
+    if (hosts_init(&r->hosts) != 0)
+        return NULL;
+    uint64_t hash = hash_text(name, r->key);
+    MAP_FOR_EACH_HASH (struct client_host, host, &r->hosts.by_name, node, hash)
+        if (strcmp(host->name, name) == 0)
+            return host;
+    struct client_host *host = calloc(1, sizeof(*host) + strlen(name) + 1);
+    if (host == NULL)
+        return NULL;
+    strcpy(host->name, name);
+    list_push(&r->hosts.reportable, &host->reportable);
+    map_insert(&r->hosts.by_name, &host->node, hash);
+    return host;
+}
+
+int hosts_prepare(struct registry *r, const struct instance_spec *d)
+{
+    if (spec_has_keeper(d) && host_get(r, spec_keeper_host(d)) == NULL)
+        return ERR_NOMEM;
+    return 0;
+}
+
+static bool is_silent(const struct client_host *host)
+{
+    return host->n_instances > 0 && host->n_silent >= host->n_instances;
+}
+
+static void add(uint32_t *n, int change)
+{
+    if (change > 0 || *n > 0) /* The instance may not have been counted, for lack of memory. */
+        *n += (uint32_t)change;
+}
+
+void hosts_count(struct registry *r, struct service *s, const struct instance_spec *d, enum instance_state state,
+                 int change)
+{
+    bool has_lease = state != STATE_NONE && state != STATE_LOST;
+    bool is_drained = state == STATE_DRAINING || state == STATE_MAINTENANCE;
+    if (!has_lease || is_drained)
+        return;
+    if (d == NULL || !spec_has_keeper(d))
+        return;
+    if (spec_is_silent(d) && instance_state_is_served(state))
+        add(&s->n_silent, change);
+    struct client_hosts *h = &r->hosts;
+    struct client_host *host = host_get(r, spec_keeper_host(d));
+    if (host == NULL)
+        return;
+    h->n_hosts -= host->n_instances > 0;
+    h->n_silent -= is_silent(host);
+    add(&host->n_instances, change);
+    if (spec_is_silent(d))
+        add(&host->n_silent, change);
+    h->n_hosts += host->n_instances > 0;
+    h->n_silent += is_silent(host);
+    if (is_silent(host) || host->n_instances == 0)
+        list_move(&h->reportable, &host->reportable);
+}
+
+struct silence_counts registry_silence_counts(const struct registry *r)
+{
+    const struct client_hosts *h = &r->hosts;
+    bool is_mass = h->n_silent >= 2 && 2 * h->n_silent > h->n_hosts;
+    return (struct silence_counts){.n_hosts = h->n_hosts, .n_silent = h->n_silent, .is_mass = is_mass};
+}
+
+bool hosts_are_mostly_silent(struct registry *r, uint64_t now_ms)
+{
+    if (registry_silence_counts(r).is_mass)
+        r->hosts.mass_until_ms = now_ms + MASS_TAIL_MS;
+    return now_ms < r->hosts.mass_until_ms || r->hosts.n_writes > 0;
+}
+
+void registry_report_hosts(struct registry *r, host_report_fn *report, void *arg)
+{
+    struct client_hosts *h = &r->hosts;
+    if (h->claims == NULL)
+        return;
+    LIST_FOR_EACH_SAFE (struct client_host, host, &h->reportable, reportable) {
+        report(arg, host->name, is_silent(host), host->n_instances);
+        if (is_silent(host))
+            continue;
+        list_remove(&host->reportable);
+        if (host->n_instances > 0)
+            continue;
+        map_remove(&h->by_name, &host->node);
+        free(host);
+    }
+}
+
+/* ── reused addresses ── */
+
+static struct claim claim_of(const struct registry *r, const struct instance_spec *d)
+{
+    char address[ADDRESS_TEXT_MAX];
+    const char *holder = attribute_text(d, ATTRIBUTE_HOLDER);
+    return (struct claim){.endpoint = hash_text(spec_target(d, NULL, address), r->key) + d->port,
+                          .holder = holder != NULL ? hash_text(holder, r->key) : 0};
+}
+
+void hosts_note_claim(struct registry *r, const struct instance_spec *old, const struct instance_spec *d,
+                      uint64_t now_ms)
+{
+    if (r->hosts.claims == NULL || (old != NULL && spec_same_endpoint(old, d)))
+        return;
+    struct claim claim = claim_of(r, d);
+    claim.at_ms = now_ms;
+    r->hosts.claims[claim.endpoint % CLAIMS] = claim;
+}
+
+bool hosts_have_rival_claim(const struct registry *r, const struct instance_spec *d, uint64_t since_ms)
+{
+    if (r->hosts.claims == NULL)
+        return false;
+    const struct claim own = claim_of(r, d);
+    const struct claim *latest = &r->hosts.claims[own.endpoint % CLAIMS];
+    return latest->endpoint == own.endpoint && latest->holder != own.holder && latest->at_ms > since_ms;
+}

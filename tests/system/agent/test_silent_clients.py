@@ -1,0 +1,190 @@
+"""A working instance stays in DNS while its client cannot reach the server. The drill covers the default timing."""
+
+import contextlib
+import signal
+import socket
+
+import pytest
+
+import hosts
+from agent_site import listener, port_of, put, served, wait_states
+from certificates import Authority, reload, write_secret
+from cli_process import CliProcess
+from cluster_failures import add_rule
+from listing import listed, pairs
+from ports import free_port
+from waiting import stays, wait_until
+
+LEASE_S = 10  # As with the default of 30 s, the clients renew every 2.5 s and are silent after 6 s.
+PORT = 7400
+SERVER, A, B, C = (f"{hosts.NETWORK}{n}" for n in (1, 2, 3, 4))
+
+
+class Site:
+    """A server with TLS and tokens, and three application hosts. The test runs on the server's host."""
+
+    def __init__(self, network, stack, make_server, start_agent, directory):
+        self.hosts = {host.address: host for host in network.hosts}
+        self.stack, self.start_agent, self.directory = stack, start_agent, directory
+        self.ca = Authority(directory, "ca")
+        pem, key = self.issue_certificate(days=365)
+        self.tokens = write_secret(directory / "tokens", "admin admin-token-123 admin\napp app-token-123 write=*\n")
+        self.client_options = ["--tls-ca", self.ca.pem, "--token-file", write_secret(directory / "t", "app-token-123")]
+        self.server = make_server(registry=f"{SERVER}:{PORT}", options={
+            "store.type": "sqlite", "registry.lease_default": f"{LEASE_S}s", "access.tokens": self.tokens,
+            "registry.tls_cert": pem, "registry.tls_key": key})
+
+    def issue_certificate(self, days):
+        return self.ca.issue(self.directory / "server", f"IP:{SERVER}", days)
+
+    def call(self, *words):
+        return self.server.redis_unix(password="admin-token-123").execute_command(*words)
+
+    def cli(self, *words):
+        token = write_secret(self.directory / "admin", "admin-token-123")
+        return self.server.cli("-s", self.server.unix_path, "--token-file", token, *words).stdout
+
+    def listen(self, address, port):
+        with self.hosts[address]:
+            return self.stack.enter_context(socket.create_server(("", port), backlog=4096))
+
+    def agent(self, address, *services):
+        put(self.directory / address, "all.json", list(services))
+        with self.hosts[address]:
+            return self.start_agent(self.server, "--services", self.directory / address, *self.client_options)
+
+    def keep(self, address, *words):
+        with self.hosts[address]:
+            self.stack.enter_context(CliProcess(self.server, *self.client_options, "register", "--keep", *words))
+
+    def block(self, *addresses):
+        """Returns the function that ends the fault."""
+        return add_rule(self.hosts[SERVER], f"ip saddr {{ {', '.join(addresses)} }} tcp dport {PORT} drop", "input")
+
+    def serves(self, **wanted):
+        return all(served(self.server, service) == addresses for service, addresses in wanted.items())
+
+    def resolves(self, name):
+        return sorted(self.server.query_records(self.server.name(name), "A"))
+
+    def alerts(self):
+        """Returns the active alerts that are not about instances, by their subjects."""
+        latest = {event["id"]: event for event in map(pairs, self.call("EVENTS"))}
+        return {subject: event for subject, event in latest.items() if event["event"] == "degraded"}
+
+
+@pytest.fixture
+def site(server, start_agent, tmp_path):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    with contextlib.closing(hosts.Hosts(4)) as network, network[0], contextlib.ExitStack() as stack:
+        yield Site(network, stack, server, start_agent, tmp_path)
+
+
+@pytest.mark.extended
+def test_a_blocked_port_removes_no_working_instance(site):
+    backends = {address: site.listen(address, 80) for address in (A, B, C)}
+    site.agent(A, {"name": "web", "port": 80, "checks": ["tcp://", "tcp:// tag=primary"]})
+    site.agent(B, {"name": "web", "port": 80})
+    site.keep(C, "web", C, 80, "--check", "tcp://")
+    site.keep(C, "portless", C, 0)
+    site.keep(C, "chosen", C, 80, "--ttl", f"{LEASE_S}s")
+
+    def is_all_served():
+        return site.serves(web=[A, B, C], portless=[C]) and site.resolves("primary.web") == [A]
+
+    wait_until(lambda: is_all_served() and site.serves(chosen=[C]))
+    unblock = site.block(A, B, C)
+    stays(is_all_served, LEASE_S + 2)
+    wait_until(lambda: site.serves(chosen=[]))
+    wait_until(lambda: site.alerts().keys() == {"registration", f"host {A}", f"host {B}", f"host {C}"})
+    assert "3 of 3 hosts" in site.alerts()["registration"]["reason"]
+    assert "blocked registration port" in site.alerts()["registration"]["reason"]
+    for command in "ls", "explain":
+        assert "its client is silent; it stays while its checks pass" in site.cli(command, "web")
+        assert "its client is silent; it stays if its port is open" in site.cli(command, "web")
+
+    site.server.restart()
+    stays(is_all_served, LEASE_S + 2)
+    backends[B].close()
+    wait_until(lambda: site.serves(web=[A, C]))
+    site.listen(B, 80)
+    stays(lambda: site.serves(web=[A, C]), 2, "only its client brings an instance back")
+
+    unblock()
+    wait_until(lambda: is_all_served() and not site.alerts() and "silent" not in site.cli("ls", "web"))
+
+
+@pytest.mark.extended
+def test_an_expired_certificate_removes_no_working_instance(site):
+    for address in A, B:
+        site.listen(address, 80)
+        site.agent(address, {"name": "web", "port": 80, "check": "tcp://"})
+    wait_until(lambda: site.serves(web=[A, B]))
+    site.issue_certificate(days=0)
+    site.server.restart()
+    stays(lambda: site.serves(web=[A, B]), LEASE_S + 2)
+    assert "an expired certificate" in wait_until(lambda: site.alerts().get("registration"))["reason"]
+
+
+@pytest.mark.extended
+def test_one_silent_host_keeps_only_what_is_needed(site):
+    """The server must not take its own port for that of the host's loopback."""
+    own = site.listen(SERVER, 81)
+    for port in 80, 82:
+        site.listen(A, port)
+    site.agent(A, {"name": "web", "port": 80}, {"name": "sole", "port": 80}, {"name": "reused", "port": 82},
+               {"name": "local", "address": "127.0.0.1", "port": 81})
+    site.agent(B, {"name": "web", "port": 80})
+    wait_until(lambda: site.serves(web=[A, B], sole=[A], reused=[A], local=["127.0.0.1"]))
+    site.block(A)
+    wait_until(lambda: site.serves(web=[B], local=[]))
+    stays(lambda: site.serves(sole=[A], reused=[A]), 2)
+    assert site.alerts().keys() == {f"host {A}"}
+    own.setblocking(False)
+    pytest.raises(BlockingIOError, own.accept)
+
+    site.call("REGISTER", "other", A, 82)
+    wait_until(lambda: site.serves(reused=[]))
+    assert site.serves(sole=[A])
+    write_secret(site.tokens, "admin admin-token-123 admin\n")
+    reload(site.server)
+    wait_until(lambda: site.serves(sole=[]), what="the lease of a revoked token expires")
+
+
+def test_an_operators_drain_outlasts_the_lease(server, start_agent, tmp_path):
+    s = server(registry=f"127.0.0.1:{free_port()}", options={"registry.lease_default": "2s", "store.type": "sqlite"})
+    put(tmp_path / "services.d", "web.json", {"name": "web", "address": "127.0.0.2"})
+    agent = start_agent(s)
+    [web] = wait_states(s, "web", "passing")
+    s.cli("drain", "web", web["id"])
+    agent.kill()
+    wait_states(s, "web", "lost")
+    s.restart()
+    agent.start()
+    agent.wait_log("event=connected", 2)
+    wait_states(s, "web", "draining")
+    agent.stop(signal.SIGINT)
+    agent.start()
+    wait_states(s, "web", "passing")
+
+
+def test_a_silent_instance_survives_its_owner(cluster, start_agent, tmp_path):
+    c = cluster(nodes=2, options={"registry.lease_default": "4s"})
+
+    def is_served():
+        return c[1].query_records(c[1].name("primary", "db"), "A") == ["127.0.0.2"]
+
+    with socket.create_server(("127.0.0.2", 0)) as backend, listener() as role:
+        checks = [f"tcp://127.0.0.1:{port_of(role)}", f"tcp://127.0.0.1:{port_of(role)} tag=primary"]
+        put(tmp_path / "services.d", "db.json",
+            {"name": "db", "address": "127.0.0.2", "port": port_of(backend), "checks": checks})
+        agent = start_agent(c.nodes)
+        wait_until(is_served)
+        agent.signal(signal.SIGSTOP)
+        c[0].wait_log("event=client_silent")
+        c[0].kill()
+        stays(is_served, 15)
+        agent.signal(signal.SIGCONT)
+        wait_until(lambda: not is_served() or not listed(c[1], "db")[0]["silent"])
+        assert is_served()
