@@ -270,7 +270,7 @@ static int derive_registered(const struct local_instance *i, const struct agent_
         p.checks[p.n_checks++] = text;
     }
     if (i->stated.has_health)
-        p.checks[p.n_checks++] = CHECK_DELEGATED "health";
+        p.checks[p.n_checks++] = CHECK_OF_CONTAINER;
     write_id(d->id, host->suffix, p.id);
     write_source(&i->stated, host->name, p.source);
     select_meta(&p, d);

@@ -85,10 +85,9 @@ static const char *describe_health(const struct explanation *x, const struct ins
         return buffer;
     }
     /* If another node runs the checks, only the alert has their output. */
-    const struct alert_event *alert = alert_of_state(x->rq->alerts, i);
     bool has_results = instance_is_overdue(i) || instance_n_checks(i) > 0;
-    if (!has_results && alert != NULL)
-        return alert->reason;
+    if (!has_results)
+        return alert_failure_reason(x->rq->alerts, i);
     return checks_reason(i->checks, buffer);
 }
 

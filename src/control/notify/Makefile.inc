@@ -8,6 +8,8 @@ libnotify_a_SOURCES = \
 	src/control/notify/alert_line.h \
 	src/control/notify/alerts.c \
 	src/control/notify/alerts.h \
+	src/control/notify/allowance.c \
+	src/control/notify/allowance.h \
 	src/control/notify/announcement.c \
 	src/control/notify/announcement.h \
 	src/control/notify/certificates.c \
@@ -16,6 +18,7 @@ libnotify_a_SOURCES = \
 	src/control/notify/formats.c \
 	src/control/notify/history.c \
 	src/control/notify/history.h \
+	src/control/notify/judge.c \
 	src/control/notify/message.c \
 	src/control/notify/message.h \
 	src/control/notify/metrics.c \
@@ -26,12 +29,14 @@ libnotify_a_SOURCES = \
 	src/control/notify/private.h \
 	src/control/notify/recent_events.c \
 	src/control/notify/recent_events.h \
+	src/control/notify/rules.h \
 	src/control/notify/senders.c \
 	src/control/notify/senders.h \
 	src/control/notify/silence.c \
 	src/control/notify/state.c \
 	src/control/notify/text.c \
-	src/control/notify/text.h
+	src/control/notify/text.h \
+	src/control/notify/tracker.h
 
 noinst_LIBRARIES += libnotify_io.a
 libnotify_io_a_SOURCES = \

@@ -1,32 +1,17 @@
-/* Turns registry changes into alert events.
- *
- * When an instance without an active alert fails, an alert is raised and an event is recorded. When the instance
- * recovers, a second event resolves the alert. A change that leaves the alert as it was produces no event. Every
- * instance change also re-evaluates the service.
+/* Records alert events in the table and the history, and restores and verifies saved alerts. judge.c decides them.
  *
  * If a new alert cannot be stored for lack of memory, it appears in notifications only as a count. If a
  * recovery cannot be stored, the alert is marked unverified until alert_tracker_verify compares it with the
  * registry. */
 #include "control/notify/alert_event.h"
 
-#include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "control/notify/alerts.h"
+#include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "control/notify/options.h"
-#include "control/notify/recent_events.h"
-#include "model/spec/attribute.h"
-
-#define REASON_MAX (CHECKS_REASON_MAX + SOURCE_MAX) /* holds the output of a check or the description of a crash */
-
-struct alert_tracker {
-    const struct registry *registry;
-    struct alert_table alerts;
-    struct recent_events history;
-    bool has_new_events; /* this process has generated an event, in addition to any restored ones */
-};
+#include "control/notify/tracker.h"
 
 const char *alert_kind_name(enum alert_kind k)
 {
@@ -38,12 +23,6 @@ const char *alert_severity_name(enum alert_severity s)
     return config_severity_words[s];
 }
 
-/* Returns true for the failures that end an instance's registration. */
-static bool is_loss(enum alert_kind k)
-{
-    return k == ALERT_EXPIRED || k == ALERT_CRASHED;
-}
-
 bool alert_kind_is_failure(enum alert_kind k)
 {
     switch (k) {
@@ -53,6 +32,7 @@ bool alert_kind_is_failure(enum alert_kind k)
     case ALERT_SERVICE_DOWN:
     case ALERT_DEGRADED:
     case ALERT_CRASHED:
+    case ALERT_SHORTAGE:
         return true;
     default:
         return false;
@@ -65,7 +45,10 @@ int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r,
     if (tracker == NULL)
         return ERR_NOMEM;
     tracker->registry = r;
+    list_init(&tracker->allowances.oldest_first);
     int rc = alerts_init(&tracker->alerts, hash_key);
+    if (rc == 0)
+        rc = allowances_init(&tracker->allowances);
     if (rc == 0)
         rc = recent_events_init(&tracker->history, cap, hash_key);
     if (rc != 0) {
@@ -81,6 +64,7 @@ void alert_tracker_free(struct alert_tracker *tracker)
     if (tracker == NULL)
         return;
     recent_events_fini(&tracker->history);
+    allowances_fini(&tracker->allowances);
     alerts_fini(&tracker->alerts);
     free(tracker);
 }
@@ -138,20 +122,6 @@ uint64_t alert_history_tail(const struct alert_tracker *tracker, uint32_t count)
  * If each restart comes within the grouping window, no single crash is reported. During a loop, only a removal
  * of the instance therefore changes its alert. */
 
-static bool has_recent_crash(const struct alert *alert, uint64_t wall_us)
-{
-    bool has_clock_gone_back = wall_us < alert->last_crash_us;
-    return !has_clock_gone_back && wall_us - alert->last_crash_us < CRASH_LOOP_GAP_US;
-}
-
-/* Returns the number of crashes in a row, including one that has just happened. `alert` may be NULL. */
-static uint32_t count_crashes(const struct alert *alert, uint64_t wall_us)
-{
-    if (alert == NULL || !has_recent_crash(alert, wall_us))
-        return 1;
-    return alert->n_crashes + 1;
-}
-
 /* Records crash number `n_crashes` in a row, which may start or prolong a loop. */
 static void note_crash(struct alert_table *table, struct alert *alert, uint32_t n_crashes, uint64_t wall_us)
 {
@@ -162,30 +132,7 @@ static void note_crash(struct alert_table *table, struct alert *alert, uint32_t 
         list_push(&table->looping, &alert->looping);
 }
 
-uint64_t alert_tracker_end_loops(struct alert_tracker *tracker, uint64_t wall_us)
-{
-    LIST_FOR_EACH_SAFE (struct alert, alert, &tracker->alerts.looping, looping) {
-        if (has_recent_crash(alert, wall_us))
-            return (alert->last_crash_us + CRASH_LOOP_GAP_US - wall_us + 999) / 1000;
-        list_remove(&alert->looping);
-        if (alert_is_active(alert))
-            alerts_set_unverified(&tracker->alerts, alert, true);
-    }
-    return UINT64_MAX;
-}
-
 /* ── raising and resolving alerts ── */
-
-struct alert_update {
-    struct alert_event event;
-    struct instance_spec *spec; /* becomes alert_record.spec */
-    bool skips_history;         /* update the alert without adding the event to the history */
-    bool is_unregistered;       /* the instance or service is no longer registered */
-    bool is_automatic_removal;  /* a lease expiry or a check's `remove=` caused it; may be unset for a failure */
-    bool is_cluster_wide, names_node;
-    uint32_t n_crashes; /* in a row, if the instance has just crashed; 0 for a crash that is verified or recalled */
-    uint64_t excluded;
-};
 
 /* Makes the update's event the latest one of its alert, which is created if *in_out is NULL. Unless skips_history is
  * set, also appends the event to the history, with a higher number if necessary. Returns 0 or ERR_NOMEM. */
@@ -194,9 +141,11 @@ static int record_event(struct alert_tracker *tracker, struct alert_update *upda
     struct alert *alert = *in_out;
     struct alert_event *event = &update->event;
     bool is_failure = alert_kind_is_failure(event->kind);
-    if (!update->skips_history &&
-        event->number <= tracker->history.last) /* The numbers in the history must increase. */
-        event->number = tracker->history.last + 1;
+    if (!update->skips_history) { /* Numbers must increase, also between changes of the registry. */
+        event->number = MAX(event->number, tracker->history.last + 1);
+        if (alert != NULL)
+            event->number = MAX(event->number, alert->newest->event.number + 1);
+    }
     if (!is_failure && alert != NULL)
         event->since_us = alert->began_us;
     struct alert_record *r;
@@ -237,7 +186,7 @@ static void attach_spec(struct alert_tracker *tracker, struct alert *alert, stru
  * left the registry without deregistering. `alert` is the subject's alert, or NULL. */
 static bool needs_record(const struct alert *alert, const struct alert_update *update)
 {
-    bool is_active = alert != NULL && alert_is_active(alert);
+    bool is_active = is_raised(alert);
     if (update->n_crashes > 0)
         return true;
     if (alert_kind_is_failure(update->event.kind))
@@ -266,18 +215,15 @@ static void update_flags(struct alert_table *table, struct alert *alert, const s
     alerts_set_evictable(table, alert, update->is_unregistered || !is_failure);
 }
 
-/* Raises, changes or resolves the subject's alert, which is NULL if it has none. Repeating the current state only
- * verifies the alert. If the event cannot be recorded, a new failure is counted as dropped, and an active alert is
- * marked unverified. */
-static void update_alert(struct alert_tracker *tracker, struct alert *alert, struct alert_update *update)
+struct alert *update_alert(struct alert_tracker *tracker, struct alert *alert, struct alert_update *update)
 {
     struct alert_table *table = &tracker->alerts;
     bool is_failure = alert_kind_is_failure(update->event.kind);
-    bool was_active = alert != NULL && alert_is_active(alert);
+    bool was_active = is_raised(alert);
     bool is_in_crash_loop = was_active && alert_is_looping(alert);
     if (is_in_crash_loop && !update->is_unregistered) {
         alerts_set_unverified(table, alert, false); /* The end of the loop verifies it. */
-        return;
+        return alert;
     }
     if (!is_failure && !was_active) /* An event that resolves nothing stays out of the history. */
         update->skips_history = true;
@@ -287,200 +233,24 @@ static void update_alert(struct alert_tracker *tracker, struct alert *alert, str
         if (rc != 0 && !was_active) {
             if (is_failure)
                 table->dropped[update->event.kind]++;
-            return;
+            return alert;
         }
         alerts_set_unverified(table, alert, rc != 0);
     } else if (alert == NULL) {
-        return;
-    } else if (alert->is_unverified) {
+        return NULL;
+    } else if (!list_is_empty(&alert->unverified)) {
         attach_spec(tracker, alert, update->spec);
         alerts_set_unverified(table, alert, false);
     }
     update_flags(table, alert, update);
+    alert->is_outdated = false;
+    if (!was_active)
+        alert->n_expected = update->n_expected;
+    if (alert->n_expected == 0 && update->is_unregistered)
+        alert->n_expected = update->event.n_served + 1;
     if (update->n_crashes > 0)
         note_crash(table, alert, update->n_crashes, update->event.wall_us);
-}
-
-/* ── instances ── */
-
-/* Maps an instance state to an event kind. Draining and maintenance count as a removal, which resolves an alert.
- * Returns false if the state, such as STATE_STARTING, is neither a failure nor a recovery. */
-static bool classify_state(enum instance_state s, enum alert_kind *out)
-{
-    static const struct {
-        bool has_event;
-        enum alert_kind kind;
-    } by_state[] = {
-        [STATE_PASSING] = {true, ALERT_PASSING},     [STATE_WARNING] = {true, ALERT_PASSING},
-        [STATE_CRITICAL] = {true, ALERT_CRITICAL},   [STATE_HELD] = {true, ALERT_FLAPPING},
-        [STATE_LOST] = {true, ALERT_EXPIRED},        [STATE_DRAINING] = {true, ALERT_REMOVED},
-        [STATE_MAINTENANCE] = {true, ALERT_REMOVED},
-    };
-    *out = by_state[s].kind;
-    return by_state[s].has_event;
-}
-
-/* Chooses the kind of event for an instance that has changed. An expiry is a failure outside a drain or maintenance. A
- * crash is one during a drain too, because the agent drains a container that is being killed. Any other removal is
- * ALERT_REMOVED. Returns false if the instance's new state has no event. */
-static bool classify_change(const struct effect *x, enum alert_kind *out)
-{
-    if (!x->u.change.is_removed)
-        return classify_state(x->u.change.new_state, out);
-    bool was_in_maintenance = x->u.change.old_state == STATE_MAINTENANCE;
-    bool was_drained = x->u.change.old_state == STATE_DRAINING || was_in_maintenance;
-    if (x->u.change.kind == CHANGE_EXPIRED && !was_drained)
-        *out = ALERT_EXPIRED;
-    else if (x->u.change.kind == CHANGE_CRASHED && !was_in_maintenance)
-        *out = ALERT_CRASHED;
-    else
-        *out = ALERT_REMOVED;
-    return true;
-}
-
-/* Copies the service's name and its instance counts into the event. */
-static void describe_service(struct alert_event *event, const struct service *s)
-{
-    event->service = s->name;
-    event->n_served = service_served_count(s);
-    event->n_registered = s->n_registered;
-}
-
-/* Returns the instance's spec after the change, or the one that it had if it was removed. */
-static struct instance_spec *latest_spec(const struct effect *x)
-{
-    if (x->u.change.new_spec != NULL)
-        return x->u.change.new_spec;
-    return x->u.change.old_spec;
-}
-
-/* Writes what has crashed and, in a loop, how often: "container web1 on app1, 3 times in a row". The instance's ID does
- * not tell a reader that. */
-static void describe_crash(const struct instance_spec *spec, uint32_t n_crashes, char out[REASON_MAX])
-{
-    const char *source = attribute_text(spec, ATTRIBUTE_SOURCE);
-    const char *origin = "";
-    const char *separator = "";
-    if (source != NULL) {
-        origin = attribute_source_origin(source);
-        separator = ", ";
-    }
-    if (n_crashes < CRASH_LOOP_CRASHES)
-        snprintf(out, REASON_MAX, "%s", origin);
-    else
-        snprintf(out, REASON_MAX, "%s%s%" PRIu32 " times in a row", origin, separator, n_crashes);
-}
-
-/* A revision has two event numbers: the even one for the instance, and the odd one for its service. */
-static uint64_t instance_event_number(uint64_t revision)
-{
-    return 2 * revision;
-}
-
-static uint64_t service_event_number(uint64_t revision)
-{
-    return 2 * revision + 1;
-}
-
-/* Builds an event of this kind for the changed instance, and raises or resolves the instance's alert with it. The
- * reason of a health failure is the check's output. */
-static void update_instance_alert(struct alert_tracker *tracker, const struct effect *x, enum alert_kind kind,
-                                  uint64_t wall_us)
-{
-    char reason[REASON_MAX];
-    reason[0] = '\0';
-    struct instance_spec *spec = latest_spec(x);
-    struct alert *alert = alerts_find(&tracker->alerts, x->u.change.service->name, spec->id);
-    struct alert_update update = {
-        .event = {.number = instance_event_number(x->u.change.revision),
-                  .wall_us = wall_us,
-                  .kind = kind,
-                  .severity = alert_kind_is_failure(kind) ? SEVERITY_WARNING : SEVERITY_INFO,
-                  .subject = spec->id,
-                  .reason = reason},
-        .spec = spec,
-        .skips_history = x->u.change.is_quiet, /* Watchers do not see such a change either. */
-        .is_unregistered = x->u.change.is_removed,
-        .is_automatic_removal = x->u.change.kind == CHANGE_REMOVED || x->u.change.kind == CHANGE_EXPIRED,
-        .is_cluster_wide = true,
-    };
-    if (kind == ALERT_CRITICAL || kind == ALERT_FLAPPING) {
-        effect_health_reason(x, reason);
-    } else if (kind == ALERT_CRASHED) {
-        update.n_crashes = count_crashes(alert, wall_us);
-        describe_crash(spec, update.n_crashes, reason);
-    } else if (kind == ALERT_REMOVED && x->u.change.kind == CHANGE_EXPIRED) {
-        update.event.reason = "its lease expired during a drain";
-    }
-    describe_service(&update.event, x->u.change.service);
-    update_alert(tracker, alert, &update);
-}
-
-/* ── services ── */
-
-/* Chooses the kind of event for the service of a change. `is_lost` says that it is an expiry or a crash. The
- * service is up if it serves an instance, down if it serves none because instances failed or expired, and removed if
- * its last instance left in another way. Returns false in any other case, such as when all instances are starting. */
-static bool classify_service(const struct effect *x, bool is_lost, enum alert_kind *out)
-{
-    const struct service *s = x->u.change.service;
-    bool was_last = s->n_registered == 0 || instance_state_is_served(x->u.change.old_state);
-    if (service_served_count(s) > 0)
-        *out = ALERT_SERVICE_UP;
-    else if (s->n_failed > 0 || (is_lost && was_last))
-        *out = ALERT_SERVICE_DOWN;
-    else if (s->n_registered == 0 && !is_lost)
-        *out = ALERT_REMOVED;
-    else
-        return false;
-    return true;
-}
-
-/* Returns true if the change removes an instance without a deregistration, and yet raises no ALERT_SERVICE_DOWN: a
- * check's `remove=`, or a lease expiry in maintenance. `rollcall explain` must still know the service afterwards. */
-static bool is_removal_without_outage(const struct effect *x)
-{
-    if (x->u.change.kind == CHANGE_EXPIRED)
-        return x->u.change.old_state == STATE_MAINTENANCE;
-    return x->u.change.kind == CHANGE_REMOVED;
-}
-
-/* Raises (ALERT_SERVICE_DOWN) or resolves (any other `kind`) the alert about the whole service of a registry change. */
-static void update_service_alert(struct alert_tracker *tracker, const struct effect *x, enum alert_kind kind,
-                                 uint64_t wall_us)
-{
-    const struct service *s = x->u.change.service;
-    struct alert_event event = {
-        .number = service_event_number(x->u.change.revision),
-        .wall_us = wall_us,
-        .kind = kind,
-        .severity = SEVERITY_INFO,
-    };
-    if (kind == ALERT_SERVICE_DOWN)
-        event.severity = SEVERITY_CRITICAL;
-    describe_service(&event, s);
-
-    struct alert_update update = {
-        .event = event,
-        .spec = latest_spec(x),
-        .skips_history = x->u.change.is_quiet, /* Watchers do not see such a change either. */
-        .is_unregistered = s->n_registered == 0,
-        .is_automatic_removal = is_removal_without_outage(x),
-        .is_cluster_wide = true,
-    };
-    update_alert(tracker, alerts_find(&tracker->alerts, s->name, NULL), &update);
-}
-
-void alert_tracker_change(struct alert_tracker *tracker, const struct effect *change, uint64_t wall_us)
-{
-    enum alert_kind kind;
-    bool is_lost = false;
-    if (change->u.change.instance != NULL && classify_change(change, &kind)) {
-        update_instance_alert(tracker, change, kind, wall_us);
-        is_lost = is_loss(kind);
-    }
-    if (classify_service(change, is_lost, &kind))
-        update_service_alert(tracker, change, kind, wall_us);
+    return alert;
 }
 
 /* ── server self-checks ── */
@@ -513,7 +283,7 @@ void alert_tracker_condition(struct alert_tracker *tracker, const struct conditi
 /* Returns the registered instance that the event is about, or NULL. */
 static const struct instance *instance_of(const struct alert_tracker *tracker, const struct alert_event *event)
 {
-    if (event->service == NULL || event->subject == NULL)
+    if (!alert_event_is_about_instance(event))
         return NULL;
     return registry_find(tracker->registry, event->service, event->subject);
 }
@@ -557,17 +327,21 @@ struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct 
     return alert;
 }
 
-/* Returns the kind of event that describes an instance now. `i` is NULL if it is not registered, and `last` is the kind
- * of its latest event. An unregistered instance counts as removed unless it expired or crashed, and one that is still
- * starting keeps `last`. */
-static enum alert_kind current_kind(const struct instance *i, enum alert_kind last)
+/* Verifies the alert of an instance or a service that is not registered. It stays for ALERT_RETENTION_MS. */
+static void verify_loss(struct alert_tracker *tracker, const struct occasion *o, struct alert *alert)
 {
-    if (i == NULL)
-        return is_loss(last) ? last : ALERT_REMOVED;
-    enum alert_kind kind;
-    if (!classify_state(i->state, &kind))
-        return last;
-    return kind;
+    struct alert_update update = update_for(o, alert->newest->event.subject, alert->newest->event.kind);
+    update.is_unregistered = true;
+    if (alert->is_outdated) {
+        end_loss(tracker, o, alert, "it has been gone for a day");
+    } else if (update.event.subject == NULL) { /* The alerts of its instances need not have been saved. */
+        update_alert(tracker, alert, &update);
+    } else if (is_loss(update.event.kind)) {
+        update_alert(tracker, alert, &update);
+        end_loss_if_replaced(tracker, o, alert);
+    } else {
+        end_loss(tracker, o, alert, NULL);
+    }
 }
 
 /* Confirms, changes or resolves an unverified alert, such as one that a previous process saved, according to the
@@ -579,26 +353,20 @@ static void verify_alert(struct alert_tracker *tracker, struct alert *alert, uin
         alerts_remove(&tracker->alerts, alert); /* a self-check would have reported the fault again if it persisted */
         return;
     }
-    struct alert_update update = {.event = {.wall_us = wall_us, .service = saved->service, .subject = saved->subject},
-                                  .is_cluster_wide = true};
-    const struct service *s = alert_tracker_service(tracker, saved);
-    if (s != NULL)
-        describe_service(&update.event, s);
-    if (saved->subject == NULL) {
-        update.event.kind = update.event.n_served > 0 ? ALERT_SERVICE_UP : ALERT_SERVICE_DOWN;
-        update.is_unregistered = update.event.n_registered == 0;
-    } else {
-        const struct instance *i = instance_of(tracker, saved);
-        update.event.kind = current_kind(i, saved->kind);
-        update.is_unregistered = i == NULL;
-        if (alert_kind_is_failure(update.event.kind))
-            update.event.severity = SEVERITY_WARNING;
-        if (i != NULL) {
-            update.spec = i->spec;
-            update.event.number = instance_event_number(i->revision);
-        }
+    const struct occasion o = occasion_now(tracker, saved->service, wall_us);
+    const struct instance *i = instance_of(tracker, saved);
+    bool is_about_instance = alert_event_is_about_instance(saved);
+    bool is_service_gone = saved->subject == NULL && o.service->n_registered == 0;
+    bool has_other_cause = o.service->policy.min_instances > 0 || !list_is_empty(&alert->group->losses);
+    if (i != NULL) {
+        char reason[CHECKS_REASON_MAX];
+        judge_instance(tracker, &o, i, checks_reason(i->checks, reason));
+    } else if (is_about_instance || (is_service_gone && !has_other_cause)) {
+        verify_loss(tracker, &o, alert);
+        if (!is_about_instance)
+            return;
     }
-    update_alert(tracker, alert, &update);
+    judge_service(tracker, &o);
 }
 
 /* Returns true if the event's instance or service is registered and its health is known, so that the alert can be
@@ -608,20 +376,19 @@ static bool is_health_known(const struct alert_tracker *tracker, const struct al
     const struct service *s = alert_tracker_service(tracker, event);
     if (s == NULL)
         return false;
-    if (event->subject == NULL)
+    if (!alert_event_is_about_instance(event))
         return service_served_count(s) > 0 || s->n_registered > s->by_state[STATE_STARTING];
     const struct instance *i = registry_instance(s, event->subject);
-    enum alert_kind ignored;
-    return i != NULL && classify_state(i->state, &ignored);
+    return i != NULL && i->state != STATE_STARTING;
 }
 
 void alert_tracker_verify(struct alert_tracker *tracker, bool is_complete, uint64_t wall_us)
 {
-    LIST_FOR_EACH_SAFE (struct alert, alert, &tracker->alerts.all, link) {
-        if (tracker->alerts.n_unverified == 0)
-            return;
-        if (!alert->is_unverified)
-            continue;
+    struct list pending; /* Verifying one alert may verify others, which removes them from this list. */
+    list_init(&pending);
+    list_splice(&pending, &tracker->alerts.unverified);
+    LIST_WHILE_FIRST (struct alert, alert, &pending, unverified) {
+        list_move(&tracker->alerts.unverified, &alert->unverified);
         if (is_complete || is_health_known(tracker, &alert->newest->event))
             verify_alert(tracker, alert, wall_us);
     }
@@ -634,7 +401,7 @@ static bool is_registered(const struct alert_tracker *tracker, const struct aler
     const struct service *s = alert_tracker_service(tracker, event);
     if (s == NULL)
         return false;
-    return event->subject == NULL || registry_instance(s, event->subject) != NULL;
+    return !alert_event_is_about_instance(event) || registry_instance(s, event->subject) != NULL;
 }
 
 /* Replays the last day's events of subjects that are not registered, oldest first. */
@@ -692,16 +459,24 @@ const struct alert_event *alert_latest(const struct alert_tracker *tracker, cons
 const struct alert_event *alert_of_state(const struct alert_tracker *tracker, const struct instance *i)
 {
     const struct alert_event *latest = alert_latest(tracker, i->service->name, i->spec->id);
-    enum alert_kind kind;
-    if (latest == NULL || !classify_state(i->state, &kind) || latest->kind != kind)
+    if (latest == NULL || latest->kind != kind_of_state[i->state])
         return NULL;
     return latest;
+}
+
+const char *alert_failure_reason(const struct alert_tracker *tracker, const struct instance *i)
+{
+    const struct allowance *allowance = allowance_find(&tracker->allowances, i->service, i);
+    const struct alert_event *latest = alert_of_state(tracker, i);
+    if (allowance != NULL)
+        return cstr_or_empty(allowance->reason);
+    return latest != NULL ? latest->reason : "";
 }
 
 bool alert_instance_is_looping(const struct alert_tracker *tracker, const struct instance *i)
 {
     const struct alert *alert = alerts_find(&tracker->alerts, i->service->name, i->spec->id);
-    return alert != NULL && alert_is_active(alert) && alert_is_looping(alert);
+    return is_raised(alert) && alert_is_looping(alert);
 }
 
 bool alert_has_vanished(const struct alert_tracker *tracker, const char *service)
@@ -715,7 +490,7 @@ static bool is_in_scope(const struct alert_event *event, const char *service)
 {
     if (service == NULL)
         return event->subject == NULL;
-    return event->subject != NULL && alert_event_matches(event, service);
+    return alert_event_is_about_instance(event) && alert_event_matches(event, service);
 }
 
 const struct alert_event *alert_next_vanished(const struct alert_tracker *tracker, const struct access_client *c,

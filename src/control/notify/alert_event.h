@@ -9,6 +9,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 #include "model/registry/registry.h"
 
@@ -22,15 +23,21 @@ enum alert_kind {
     ALERT_SERVICE_DOWN, /* a service has no instance left to serve */
     ALERT_SERVICE_UP,   /* a service that was down is served again */
     ALERT_DEGRADED,     /* a server component has a fault: the store, etcd, a node or a certificate */
-    ALERT_RESTORED,     /* a degraded server component recovered */
+    ALERT_RESTORED,     /* a degraded server component recovered, or a shortage has ended */
     ALERT_CRASHED,      /* an instance was removed because its process crashed */
+    ALERT_SHORTAGE,     /* a service has fewer healthy instances than min_instances, or has lost a check tag */
 };
-#define ALERT_KINDS (ALERT_CRASHED + 1)
+#define ALERT_KINDS (ALERT_SHORTAGE + 1)
 const char *alert_kind_name(enum alert_kind k); /* returns the user-visible name, such as "critical" */
 bool alert_kind_is_failure(enum alert_kind k);  /* true if the event raises an alert, false if it resolves one */
 
 enum alert_severity { SEVERITY_INFO, SEVERITY_WARNING, SEVERITY_CRITICAL };
 const char *alert_severity_name(enum alert_severity s); /* returns "info", "warning" or "critical" */
+
+/* The subjects of shortages. Unlike an instance ID, they contain a space. */
+#define SHORTAGE_OF_INSTANCES "instance count"
+#define SHORTAGE_OF_TAG       "tag "                                   /* followed by the tag */
+#define ALERT_SUBJECT_MAX     (sizeof(SHORTAGE_OF_TAG) + TAG_NAME_MAX) /* for a service, including the NUL */
 
 struct alert_event {
     /* Increasing event number, below 2^53. All cluster nodes derive the same number from a registry change. */
@@ -40,12 +47,17 @@ struct alert_event {
     enum alert_kind kind;
     enum alert_severity severity; /* SEVERITY_INFO for a recovery */
     const char *service;          /* display name, or NULL for an event about the server itself */
-    /* Instance ID or server component ("store", "etcd", "node b"). NULL for an event about a whole service. */
+    /* Instance ID, shortage or server component ("store", "node b"). NULL for an event about a whole service. */
     const char *subject;
     const char *reason;               /* one line, such as check output or a store error; may be "" */
     const struct instance_spec *spec; /* the instance's spec, or NULL if not applicable or no longer known */
     uint32_t n_served, n_registered;  /* the service's instance counts after the event */
 };
+
+static inline bool alert_event_is_about_instance(const struct alert_event *event)
+{
+    return event->service != NULL && event->subject != NULL && strchr(event->subject, ' ') == NULL;
+}
 
 /* Computes the duration of the alert that the event resolves. Returns false if not applicable or unknown. */
 static inline bool alert_event_duration(const struct alert_event *event, uint64_t *ms)

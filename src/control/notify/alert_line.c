@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 
 #define NO_NAME "-"
@@ -39,7 +40,12 @@ static bool has_valid_names(const struct alert_event *event)
         return event->subject != NULL;
     if (service_name_check(event->service, NULL) != 0)
         return false;
-    return event->subject == NULL || instance_id_check(event->subject, NULL) == 0;
+    if (alert_event_is_about_instance(event))
+        return instance_id_check(event->subject, NULL) == 0;
+    if (event->subject == NULL || strcmp(event->subject, SHORTAGE_OF_INSTANCES) == 0)
+        return true;
+    const char *tag = ascii_after_prefix(event->subject, SHORTAGE_OF_TAG);
+    return tag != NULL && tag_is_name(tag);
 }
 
 bool alert_line_parse(char *line, struct alert_event *out)

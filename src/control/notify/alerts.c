@@ -110,7 +110,7 @@ const char *alert_record_token(const struct alert_record *r)
  * length. */
 static size_t make_key(const char *service, const char *subject, char out[KEY_MAX])
 {
-    char folded[SERVICE_NAME_MAX + 1] = "", id[INSTANCE_ID_MAX + 1] = "";
+    char folded[SERVICE_NAME_MAX + 1] = "", id[ALERT_SUBJECT_MAX] = "";
     if (service == NULL) /* component names are not normalised: they may exceed a label and contain spaces */
         return (size_t)snprintf(out, KEY_MAX, "/%.254s", subject);
     if (subject != NULL)
@@ -123,8 +123,11 @@ int alerts_init(struct alert_table *table, uint64_t hash_key)
     *table = (struct alert_table){.hash_key = hash_key};
     list_init(&table->all);
     list_init(&table->evictable);
+    list_init(&table->unverified);
     list_init(&table->looping);
     int rc = map_init(&table->by_key);
+    if (rc == 0)
+        rc = map_init(&table->groups);
     if (rc != 0)
         return rc;
     return fair_init(&table->shares, ALERTS_MAX, hash_key);
@@ -135,17 +138,79 @@ void alerts_fini(struct alert_table *table)
     LIST_WHILE_FIRST (struct alert, first, &table->all, link)
         alerts_remove(table, first);
     map_fini(&table->by_key);
+    map_fini(&table->groups);
     fair_fini(&table->shares);
 }
 
 struct alert *alerts_find(const struct alert_table *table, const char *service, const char *subject)
 {
+    if (service != NULL && alerts_find_group(table, service) == NULL) /* the usual case, which needs no key */
+        return NULL;
     char key[KEY_MAX];
     size_t len = make_key(service, subject, key);
     MAP_FOR_EACH_HASH (struct alert, alert, &table->by_key, by_key, hash_bytes(key, len, table->hash_key))
         if (strcmp(alert->key, key) == 0)
             return alert;
     return NULL;
+}
+
+/* The hash is seeded and has 64 bits, so it stands for the name. */
+static uint64_t service_hash(const struct alert_table *table, const char *service)
+{
+    char folded[SERVICE_NAME_MAX + 1];
+    return hash_text(label_fold(service, folded), table->hash_key);
+}
+
+struct alert_group *alerts_find_group(const struct alert_table *table, const char *service)
+{
+    return map_entry(map_first(&table->groups, service_hash(table, service)), offsetof(struct alert_group, node));
+}
+
+/* Makes a new alert a member of its service's group. Returns 0 or ERR_NOMEM. */
+static int join_group(struct alert_table *table, struct alert *alert, const char *service)
+{
+    struct alert_group *group = alerts_find_group(table, service);
+    alert->service_hash = service_hash(table, service);
+    if (group == NULL) {
+        group = calloc(1, sizeof(*group));
+        if (group == NULL)
+            return ERR_NOMEM;
+        list_init(&group->failures);
+        list_init(&group->losses);
+        list_init(&group->shortages);
+        map_insert(&table->groups, &group->node, alert->service_hash);
+    }
+    group->refs++;
+    alert->group = group;
+    return 0;
+}
+
+static void leave_group(struct alert_table *table, struct alert *alert)
+{
+    struct alert_group *group = alert->group;
+    list_remove(&alert->in_group);
+    if (group->last_crashed == alert)
+        group->last_crashed = NULL;
+    group->refs--;
+    if (group->refs == 0) {
+        map_remove(&table->groups, &group->node);
+        free(group);
+    }
+}
+
+/* Moves the alert to the list of its group where it now belongs. */
+static void sort_into_group(struct alert *alert)
+{
+    const struct alert_event *event = &alert->newest->event;
+    list_remove(&alert->in_group);
+    if (alert->group == NULL || event->subject == NULL || !alert_is_active(alert))
+        return;
+    if (event->kind == ALERT_SHORTAGE)
+        list_push(&alert->group->shortages, &alert->in_group);
+    else if (list_is_empty(&alert->evictable))
+        list_push(&alert->group->failures, &alert->in_group);
+    else
+        list_push(&alert->group->losses, &alert->in_group);
 }
 
 struct alert *alerts_next(const struct alert_table *table, const struct alert *after)
@@ -215,12 +280,18 @@ int alerts_add(struct alert_table *table, struct alert_record *r, struct alert *
         free(alert);
         return ERR_NOMEM;
     }
-    if (r->event.service != NULL)
-        alert->service_hash = hash_bytes(key, strcspn(key, "/"), table->hash_key);
+    if (r->event.service != NULL && join_group(table, alert, r->event.service) != 0) {
+        fair_put(&table->shares, alert->share);
+        free(alert);
+        return ERR_NOMEM;
+    }
     memcpy(alert->key, key, len + 1);
     list_init(&alert->link);
     list_init(&alert->evictable);
     list_init(&alert->looping);
+    list_init(&alert->unverified);
+    list_init(&alert->in_group);
+    sort_into_group(alert);
     map_insert(&table->by_key, &alert->by_key, hash_bytes(key, len, table->hash_key));
     fair_hold(alert->share, &alert->held, r->n_slots);
     mark_changed(table, alert);
@@ -233,6 +304,7 @@ void alerts_update(struct alert_table *table, struct alert *alert, struct alert_
     fair_release(alert->share, &alert->held, alert->newest->n_slots);
     alert_record_unref(alert->newest);
     alert->newest = r;
+    sort_into_group(alert);
     hold(table, alert);
     mark_changed(table, alert);
 }
@@ -246,19 +318,16 @@ void alerts_set_evictable(struct alert_table *table, struct alert *alert, bool i
     alert->evictable_ms = 0;
     if (is_evictable)
         list_push(&table->evictable, &alert->evictable);
+    sort_into_group(alert);
     fair_release(alert->share, &alert->held, alert->newest->n_slots);
     hold(table, alert);
 }
 
 void alerts_set_unverified(struct alert_table *table, struct alert *alert, bool is_unverified)
 {
-    if (is_unverified == alert->is_unverified)
-        return;
+    list_remove(&alert->unverified);
     if (is_unverified)
-        table->n_unverified++;
-    else
-        table->n_unverified--;
-    alert->is_unverified = is_unverified;
+        list_push(&table->unverified, &alert->unverified);
 }
 
 void alerts_remove(struct alert_table *table, struct alert *alert)
@@ -268,6 +337,8 @@ void alerts_remove(struct alert_table *table, struct alert *alert)
     list_remove(&alert->link);
     list_remove(&alert->evictable);
     list_remove(&alert->looping);
+    if (alert->group != NULL)
+        leave_group(table, alert);
     fair_release(alert->share, &alert->held, alert->newest->n_slots);
     fair_put(&table->shares, alert->share);
     alert_record_unref(alert->newest);
@@ -340,7 +411,10 @@ void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms
     LIST_WHILE_FIRST (struct alert, oldest, &table->evictable, evictable) {
         if (now_ms - oldest->evictable_ms < after_ms)
             return;
-        if (has_pending_notification(oldest)) { /* Keep it for another period. */
+        oldest->is_outdated = oldest->group != NULL && alert_is_active(oldest);
+        if (oldest->is_outdated)
+            alerts_set_unverified(table, oldest, true);
+        if (oldest->is_outdated || has_pending_notification(oldest)) { /* Keep it for another period. */
             oldest->evictable_ms = now_ms;
             list_move(&table->evictable, &oldest->evictable);
         } else {

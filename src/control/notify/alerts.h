@@ -14,6 +14,8 @@
 #define ALERT_SLOT_BYTES   4096
 #define ALERT_RETENTION_MS (24 * 3600 * UINT64_C(1000)) /* lifetime of an evictable alert */
 
+#define START_ALLOWANCE_MS 60000 /* how long a new instance may take to become healthy */
+
 /* An instance is in a crash loop from this crash on, until CRASH_LOOP_GAP_US pass without another. */
 #define CRASH_LOOP_CRASHES 3
 #define CRASH_LOOP_GAP_US  (5 * 60 * UINT64_C(1000000))
@@ -36,11 +38,25 @@ void alert_record_unref(struct alert_record *r); /* accepts NULL */
 /* Returns the token that is charged for the record, as fair_get expects it: the author of its instance. */
 const char *alert_record_token(const struct alert_record *r);
 
+/* What the alerts of one service have in common. It exists as long as any of them does. */
+struct alert_group {
+    struct map_node node; /* The hash is alert.service_hash. */
+    uint32_t refs;
+    /* The active alerts: of registered instances, of instances that are gone, and of shortages. */
+    struct list failures, losses, shortages;
+    struct alert *last_crashed; /* may be NULL */
+    uint64_t last_order;        /* the highest instance.order at the time of that crash */
+};
+
 struct alert {
     struct map_node by_key;
     struct list link;             /* in alert_table.all, least recently updated first */
     struct list evictable;        /* in alert_table.evictable once resolved, or once its subject is unregistered */
+    struct list unverified;       /* in alert_table.unverified while it must be compared with the registry */
     struct list held;             /* in `share` */
+    struct alert_group *group;    /* NULL for an alert about the server */
+    struct list in_group;         /* in one of the group's lists, or unlinked */
+    uint32_t n_expected;          /* healthy instances of the service before this one failed; 0 if unknown */
     struct fair_share *share;     /* of its token and service, or of its token's evictable alerts */
     uint64_t evictable_ms;        /* approximate monotonic time at which it became evictable; 0 until stamped */
     struct alert_record *newest;  /* the latest event: a failure or its recovery */
@@ -52,7 +68,7 @@ struct alert {
     enum alert_severity severity; /* severity of the failure, retained after recovery */
     bool is_cluster_wide;         /* all cluster nodes see this alert, so one node sends it for each notifier */
     bool names_node;              /* see struct condition */
-    bool is_unverified;           /* possibly resolved already; must be compared with the registry */
+    bool is_outdated;             /* It has been evictable for ALERT_RETENTION_MS, so verifying it ends it. */
     /* The subject left the registry through lease expiry or a check's `remove=`. */
     bool left_without_deregistering;
     /* Bitmasks of notifiers: those that last saw the alert as active, and those that are due an update. */
@@ -67,12 +83,11 @@ struct alert {
 };
 
 struct alert_table {
-    struct map by_key;
-    struct list all, evictable;
+    struct map by_key, groups;
+    struct list all, evictable, unverified;
     struct list looping; /* in the order of last_crash_us */
     struct fair_queue shares;
     uint64_t hash_key, n_changes;
-    uint32_t n_unverified;
     uint32_t dropped[ALERT_KINDS]; /* alerts dropped since startup for lack of memory or table space */
 };
 
@@ -90,6 +105,8 @@ int alerts_init(struct alert_table *table, uint64_t hash_key) MUST_CHECK; /* ret
 void alerts_fini(struct alert_table *table);
 /* Returns the alert, or NULL. Names need not be normalised, and one of them may be NULL as in struct alert_event. */
 struct alert *alerts_find(const struct alert_table *table, const char *service, const char *subject);
+/* Returns the group of a service's alerts, or NULL if it has none. */
+struct alert_group *alerts_find_group(const struct alert_table *table, const char *service);
 /* Adds an alert, taking ownership of `r` on success. The table may exceed ALERTS_MAX until alerts_trim. Returns 0 or
  * ERR_NOMEM. */
 int alerts_add(struct alert_table *table, struct alert_record *r, struct alert **out) MUST_CHECK;
@@ -101,13 +118,14 @@ struct alert *alerts_since(const struct alert_table *table, uint64_t change);
 void alerts_update(struct alert_table *table, struct alert *alert, struct alert_record *r);
 /* Adds the alert to the list of those that may expire or make room in a full table, or removes it from that list. */
 void alerts_set_evictable(struct alert_table *table, struct alert *alert, bool is_evictable);
-/* Sets whether the alert must still be compared with the registry, and maintains table->n_unverified. */
+/* Sets whether the alert must still be compared with the registry. */
 void alerts_set_unverified(struct alert_table *table, struct alert *alert, bool is_unverified);
 /* Removes the alert from the table and frees it. */
 void alerts_remove(struct alert_table *table, struct alert *alert);
 /* Evicts alerts of the tokens that have the most, until the table is within ALERTS_MAX. */
 void alerts_trim(struct alert_table *table);
-/* Removes the alerts that have been evictable for `after_ms`, except those with a pending notification. */
+/* Removes the alerts that have been evictable for `after_ms`, except those with a pending notification. An active
+ * alert about a service or an instance is first marked as outdated and unverified, so that it gets a recovery. */
 void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms);
 
 /* Returns the alert table, which the tracker owns. */
@@ -127,6 +145,9 @@ const struct alert_event *alert_latest(const struct alert_tracker *tracker, cons
 /* Returns the latest event of an instance if it reports the instance's present state, or else NULL. An earlier crash
  * does not, although its alert may still be active. */
 const struct alert_event *alert_of_state(const struct alert_tracker *tracker, const struct instance *i);
+/* Returns why a critical or suppressed instance has failed, as its latest change has said, or "". Unlike the state of
+ * its checks, that is known on every node. */
+const char *alert_failure_reason(const struct alert_tracker *tracker, const struct instance *i);
 /* Returns true if the instance has an active alert for a crash loop. */
 bool alert_instance_is_looping(const struct alert_tracker *tracker, const struct instance *i);
 /* Returns true if the last instance of the service has left the registry without deregistering. */
@@ -139,8 +160,8 @@ const struct alert_event *alert_next_vanished(const struct alert_tracker *tracke
 /* Compares unverified alerts with the registry, and confirms, changes or resolves them. Until the registry is fully
  * loaded (`is_complete`), only registered instances and services whose health is known are verified. */
 void alert_tracker_verify(struct alert_tracker *tracker, bool is_complete, uint64_t wall_us);
-/* Ends the crash loops whose last crash is long enough ago, and marks their active alerts as unverified. Returns the
- * milliseconds until the next loop can end, or UINT64_MAX if there is none. */
-uint64_t alert_tracker_end_loops(struct alert_tracker *tracker, uint64_t wall_us);
+/* Ends the start allowances and crash loops whose time is up, a bounded number per call. Returns the milliseconds until
+ * the next call, or UINT64_MAX if none is needed. */
+uint64_t alert_tracker_tick(struct alert_tracker *tracker, uint64_t wall_us);
 
 #endif

@@ -17,7 +17,7 @@ static bool is_announced(const struct alert *alert)
 {
     const struct alert_event *event = &alert->newest->event;
     bool is_about_this_node = event->service == NULL && !alert->is_cluster_wide;
-    if (!is_about_this_node || alert->is_unverified || !alert_is_active(alert))
+    if (!is_about_this_node || !list_is_empty(&alert->unverified) || !alert_is_active(alert))
         return false;
     return strcmp(event->subject, CONDITION_ETCD) != 0; /* It would arrive only after the outage. */
 }

@@ -24,10 +24,9 @@ static bool should_repeat(const struct notify *n, const struct notify_receiver *
         return false;
     if (!alert_is_active(alert) || (alert->notified & to->bit) == 0)
         return false;
-    /* The alert of an expired instance is not repeated, because the operator cannot resolve it. An instance in a crash
+    /* The alert of an expired instance is not repeated, because it may be gone for good. An instance in a crash
      * loop is unregistered only for the moment. */
-    const struct alert_event *event = &alert->newest->event;
-    bool is_about_instance = event->service != NULL && event->subject != NULL;
+    bool is_about_instance = alert_event_is_about_instance(&alert->newest->event);
     bool is_unregistered = !list_is_empty(&alert->evictable);
     if (is_about_instance && is_unregistered && !alert_is_looping(alert))
         return false;

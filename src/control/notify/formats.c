@@ -162,14 +162,18 @@ struct alert_labels {
     const char *name, *severity;
 };
 
-/* Returns the Alertmanager name and severity for an event about the server, a whole service or an instance. */
+/* Returns the Alertmanager name and severity for an event about the server, a service or an instance. */
 static struct alert_labels labels_of(const struct alert_event *event)
 {
     if (event->service == NULL)
         return (struct alert_labels){"RollcallDegraded", "warning"};
     if (event->subject == NULL)
         return (struct alert_labels){"RollcallServiceDown", "critical"};
-    return (struct alert_labels){"RollcallInstanceFailed", "warning"};
+    if (alert_event_is_about_instance(event))
+        return (struct alert_labels){"RollcallInstanceFailed", "warning"};
+    if (strcmp(event->subject, SHORTAGE_OF_INSTANCES) == 0)
+        return (struct alert_labels){"RollcallTooFewInstances", "warning"};
+    return (struct alert_labels){"RollcallTagMissing", "critical"};
 }
 
 /* Writes one event as an Alertmanager alert. If it is a failure, it ends at `end_us` unless it is sent again. */

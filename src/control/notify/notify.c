@@ -39,7 +39,7 @@ int notify_new(const struct notify_callbacks *h, struct alert_tracker *tracker, 
     n->tracker = tracker;
     n->alerts = alert_tracker_table(tracker);
     n->sender = sender;
-    n->loop_end_ms = NEVER_MS;
+    n->tracker_ms = NEVER_MS;
     if (silences_init(n) != 0) {
         notify_free(n);
         return ERR_NOMEM;
@@ -399,12 +399,12 @@ static void tick_receivers(struct notify *n, const struct loop_time *t)
     }
 }
 
-static void end_crash_loops(struct notify *n, const struct loop_time *t)
+static void tick_tracker(struct notify *n, const struct loop_time *t)
 {
-    uint64_t wait_ms = alert_tracker_end_loops(n->tracker, t->wall_us);
-    n->loop_end_ms = NEVER_MS;
+    uint64_t wait_ms = alert_tracker_tick(n->tracker, t->wall_us);
+    n->tracker_ms = NEVER_MS;
     if (wait_ms != UINT64_MAX)
-        n->loop_end_ms = t->mono_ms + wait_ms;
+        n->tracker_ms = t->mono_ms + wait_ms;
 }
 
 /* Each call evaluates a batch of alerts, scans them for at most one notifier, and saves at most one value. */
@@ -413,11 +413,11 @@ void notify_tick(struct notify *n, const struct loop_time *t)
     bool has_settled = t->mono_ms >= n->settle_ms;
     alerts_expire(n->alerts, t->mono_ms, ALERT_RETENTION_MS);
     silences_tick(n, t);
-    end_crash_loops(n, t);
+    tick_tracker(n, t);
     alert_tracker_verify(n->tracker, has_settled, t->wall_us);
     alerts_trim(n->alerts);
     notify_evaluate(n, t);
-    if (has_settled || n->alerts->n_unverified == 0)
+    if (has_settled || list_is_empty(&n->alerts->unverified))
         tick_receivers(n, t);
     notify_save(n, t);
 }
@@ -436,7 +436,7 @@ static uint64_t receiver_next_ms(const struct notify_receiver *to)
 
 uint64_t notify_next_ms(const struct notify *n)
 {
-    uint64_t work_ms = n->loop_end_ms;
+    uint64_t work_ms = n->tracker_ms;
     uint64_t save_ms = NEVER_MS;
     if (!is_evaluated(n))
         work_ms = 0;
@@ -447,7 +447,7 @@ uint64_t notify_next_ms(const struct notify *n)
         work_ms = clock_earlier(work_ms, receiver_next_ms(to));
         save_ms = clock_earlier(save_ms, notify_next_save_ms(to));
     }
-    if (n->alerts->n_unverified > 0) /* Unverified alerts delay sending, but not saving. */
+    if (!list_is_empty(&n->alerts->unverified)) /* Unverified alerts delay sending, but not saving. */
         work_ms = MAX(work_ms, n->settle_ms);
     return MIN(work_ms, save_ms);
 }

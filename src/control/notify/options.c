@@ -16,8 +16,8 @@
 /* Characters allowed in a URL (RFC 3986). */
 #define URL_CHARS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~:/?#[]@!$&'()*+,;=%"
 
-const char *const config_event_words[] = {"critical",   "expired",  "flapping", "passing", "removed", "service_down",
-                                          "service_up", "degraded", "restored", "crashed", NULL};
+const char *const config_event_words[] = {"critical",   "expired",  "flapping", "passing", "removed",  "service_down",
+                                          "service_up", "degraded", "restored", "crashed", "shortage", NULL};
 const char *const config_severity_words[] = {"info", "warning", "critical", NULL};
 
 /* ── keyword lists, stored as bitmasks; an empty list selects all ── */
@@ -326,9 +326,11 @@ static const struct option options[] = {
      .help = "Events that this notifier receives: critical (an instance failed its health checks), expired (its lease "
              "expired), crashed (its container or its program under `rollcall run` crashed), "
              "flapping (it is suppressed because its health changes too often), passing (it recovered), "
-             "removed (a failed instance or service was removed), service_down (a service has no healthy instance), "
-             "service_up (the service recovered), degraded (the server has a problem with its store, etcd, a node or a "
-             "certificate) and restored (that problem is resolved). If empty, all events are sent. A recovery is sent "
+             "removed (a failed instance or service was removed, replaced or dismissed), service_down (a service has "
+             "no healthy instance), service_up (the service recovered), shortage (a service has fewer healthy "
+             "instances than min_instances, or none with a check tag that one had), degraded (the server has a problem "
+             "with its store, etcd, a node or a certificate) and restored (that problem or a shortage is resolved). "
+             "If empty, all events are sent. A recovery is sent "
              "only to notifiers that received the original alert."},
     {"notify", "severity", &option_choice, AT(severity), .value = "info", .words = config_severity_words,
      .sharing = OPTION_SHARED,

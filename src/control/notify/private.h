@@ -70,9 +70,9 @@ struct notify {
     struct alert_table *alerts; /* owned by the tracker */
     const char *sender;
     bool is_clustered, is_leader;
-    uint64_t sending;     /* see notify_set_sending */
-    uint64_t settle_ms;   /* until this time the registry may be incomplete, and unverified alerts block sending */
-    uint64_t loop_end_ms; /* monotonic time at which the next crash loop can end, or NEVER_MS */
+    uint64_t sending;    /* see notify_set_sending */
+    uint64_t settle_ms;  /* until this time the registry may be incomplete, and unverified alerts block sending */
+    uint64_t tracker_ms; /* monotonic time of the next alert_tracker_tick, or NEVER_MS */
     /* Change number of the last alert matched against the filters and silences. Reset to 0 to re-evaluate all. */
     uint64_t evaluated;
     /* After a change of the silences, the alerts with change numbers in (swept, sweep_end] are evaluated again. */

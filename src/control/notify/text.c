@@ -26,6 +26,7 @@ static const struct phrase {
     const char *sentence; /* wording in the message body, after "web: web-1 at 10.0.0.5:8080" */
 } phrases[] = {
     {ALERT_SERVICE_DOWN, "down", "down", "is down: no instance is available"},
+    {ALERT_SHORTAGE, "lacking", "shortages", "is lacking"},
     {ALERT_CRITICAL, "critical", "instances critical", "has failed"},
     {ALERT_CRASHED, "crashed", "instances crashed", "has crashed"},
     {ALERT_EXPIRED, "lease expired", "leases expired", "has not renewed its lease"},
@@ -34,7 +35,7 @@ static const struct phrase {
     {ALERT_SERVICE_UP, "up again", "up again", "is up again"},
     {ALERT_PASSING, "passing again", "instances passing again", "is passing again"},
     {ALERT_REMOVED, "removed", "removed", "was removed while unhealthy"},
-    {ALERT_RESTORED, "recovered", "server components recovered", "has recovered"},
+    {ALERT_RESTORED, "recovered", "recovered", "has recovered"},
 };
 #define N_PHRASES ARRAY_LEN(phrases)
 

@@ -54,6 +54,7 @@ struct service_policy {
     uint32_t ttl_s;
     uint16_t max_answers;       /* Addresses per response, or 0 for the default of the answer mode. */
     uint16_t protect_threshold; /* Protection mode starts below this percentage of healthy instances; 0 disables it. */
+    uint16_t min_instances;     /* Fewer healthy instances raise an alert. */
     enum answer_mode answer;
     enum answer_order order;
     enum on_empty on_empty;

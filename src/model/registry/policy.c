@@ -67,7 +67,7 @@ static bool is_same_protection(const struct service_policy *a, const struct serv
 static bool is_same_policy(const struct service_policy *a, const struct service_policy *b)
 {
     return a->ttl_s == b->ttl_s && a->max_answers == b->max_answers && a->answer == b->answer && a->order == b->order &&
-           a->on_empty == b->on_empty && is_same_protection(a, b) &&
+           a->on_empty == b->on_empty && a->min_instances == b->min_instances && is_same_protection(a, b) &&
            memcmp(a->failover, b->failover, sizeof(a->failover)) == 0;
 }
 

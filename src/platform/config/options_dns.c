@@ -305,6 +305,10 @@ static const struct option service_options[] = {
      .max = DAY, .sharing = OPTION_SHARED,
      .help = "Maximum time for which this service's failed instances are served in protection mode. "
              "Overrides [dns] protect_time."},
+    {"service", "min_instances", &option_count16, SERVICE_AT(policy.min_instances), .sample = "2", .max = 65535,
+     .sharing = OPTION_SHARED,
+     .help = "Raise an alert if this service has fewer healthy instances for 60 s, even after a clean stop or a drain, "
+             "or if none has ever registered. It does not affect DNS responses. By default, there is no minimum."},
     {"service", "check", &option_check, SERVICE_AT(check), .sample = "http://:8080/healthz", .sharing = OPTION_SHARED,
      .help = "Default health check for instances of this service that are registered without one. For the syntax, see "
              "the REGISTER command in rollcall-protocol(7)."},

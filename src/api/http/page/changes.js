@@ -68,7 +68,7 @@ function override_row(c) {
 
 // ── failures ──
 
-const OUTCOMES = {passing: "recovered", removed: "removed"} // the events that resolve a failure
+const OUTCOMES = {passing: "recovered", restored: "recovered", removed: "removed"} // the events that resolve a failure
 
 // Returns a row for each failure. One that has been resolved also tells how and when.
 function failure_rows() {

@@ -110,6 +110,7 @@ def test_an_earlier_failure_is_shown_without_the_event_stream(server, chromium):
     """Later changes have also pushed the failure out of the stream's history."""
     s, b = server(options={"registry.history": 16}), chromium
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a", "CHECK", "ttl 1h")
+    s.call("REPORT", "web", "a", "PASSING")
     s.call("REPORT", "web", "a", "CRITICAL", "refused")
     for port in range(1, 60):
         s.call("REGISTER", "db", "10.0.0.6", port)
@@ -122,9 +123,10 @@ def test_an_earlier_failure_is_shown_without_the_event_stream(server, chromium):
     b.wait(lambda: len(changes(b)) > 1)
     assert changes(b)[0] == "web a critical ttl 1h: refused"
     s.call("REGISTER", "web", "10.0.0.5", 80, "ID", "b", "CHECK", "ttl 1h")
+    s.call("REPORT", "web", "b", "PASSING")
     s.call("REPORT", "web", "b", "CRITICAL", "slow")
     b.wait(lambda: changes(b)[:3] == ["web b critical ttl 1h: slow", "web a critical ttl 1h: refused",
-                                      "web b registered"])
+                                      "web b registered, passing"])
 
 
 def test_every_listed_name_resolves(page):

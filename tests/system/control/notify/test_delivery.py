@@ -381,7 +381,7 @@ def test_alerts_omit_check_secrets_and_response_bodies(server, tmp_path):
                     for f in formats] + [f"type = mail\nserver = 127.0.0.1:{mailbox.port}\nto = ops@example.com"]
         s = server(config="".join(f"[notify n{n}]\n{text}\ngroup_wait = 0\n" for n, text in enumerate(sections)))
         s.call("REGISTER", "web", "127.0.0.1", target.port, "CHECK", "http://u:hunter1@127.0.0.1/?key=hunter2 "
-               "method=POST header=X-Key:hunter3 body=hunter4 expect=204 interval=1h timeout=20s")
+               "method=POST header=X-Key:hunter3 body=hunter4 expect=204 interval=1h timeout=20s initial=passing")
         wait_until(lambda: mailbox.mails and {r[1].split("/")[1] for r in hook.requests} == set(formats))
         assert "you sent" in str(s.call("LIST", "web"))
         for text in mailbox.mails[0][2].replace("=\r\n", ""), *(r[3].decode() for r in hook.requests):

@@ -64,8 +64,10 @@ def test_crash_does_not_duplicate_alerts(server):
     s.start()
     report(s, "CRITICAL")
     s.call("REGISTER", "mail", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "CHECK", "ttl 1h")
+    s.call("REPORT", "mail", "a", "PASSING")
     s.call("REPORT", "mail", "a", "CRITICAL")
-    wait_until(lambda: notified(s) == [FAILED, ["critical mail/a"]], what="only the new alert is sent")
+    wait_until(lambda: notified(s) == [FAILED, ["service_down mail", "critical mail/a"]],
+               what="only the new alert is sent")
     report(s, "PASSING")
     wait_until(lambda: notified(s)[2:] == [RESOLVED], what="the recovery is sent")
     assert [event(e)["event"] for e in s.call("EVENTS", "web")] == ["critical", "service_down", "passing", "service_up"]
@@ -204,6 +206,7 @@ def test_state_of_an_unknown_version_is_reported_and_left_unchanged(server, firs
         s.wait_log(f"event=alert_state_unsupported key={key} ")
     assert s.call("SILENCE") == [] and s.call("EVENTS") == []
     s.call("REGISTER", "mail", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "CHECK", "ttl 1h")
+    s.call("REPORT", "mail", "a", "PASSING")
     s.call("REPORT", "mail", "a", "CRITICAL")
     wait_until(lambda: "critical mail/a" in sum(notified(s), []), what="alerts are still sent")
     s.call("SILENCE", "mail", "1h")

@@ -26,9 +26,10 @@ def sent(node, name, about=""):
 
 
 def report(node, service, status):
-    """The instance never passes before it fails, so there is no alert about its service."""
+    """Another instance stays healthy, so there is no alert about its service."""
     if status == "CRITICAL":
-        node.call("REGISTER", service, "10.0.0.1", 80, "ID", "x", "TTL", "1h", "CHECK", "ttl 1h")
+        node.call("REGISTER", service, "10.0.0.2", 80, "ID", "spare", "TTL", "1h")
+        node.call("REGISTER", service, "10.0.0.1", 80, "ID", "x", "TTL", "1h", "CHECK", "ttl 1h initial=passing")
     wait_until(lambda: node.cli("report", service, "x", status.lower(), check=False).returncode == 0)
 
 

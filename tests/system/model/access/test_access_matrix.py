@@ -95,6 +95,7 @@ def s(server, tmp_path):
                options={"access.tokens": token_file(tmp_path), "dns.zone_file": "{directory}/zone"})
     s.admin = connect(s, "admin")
     restore(s)
+    assert s.admin.line("REPORT payroll a PASSING") == "OK"
     assert s.admin.line("REPORT payroll a CRITICAL") == s.admin.line("SILENCE payroll 1h") == "OK"
     restore(s)
     assert s.admin.line("OVERRIDE payroll a WEIGHT 3") == 0

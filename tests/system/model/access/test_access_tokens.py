@@ -69,6 +69,7 @@ def test_streams_omit_unreadable_services(server, tmp_path, line):
         c.line(line)
         for service in ("payroll", "other"):
             run(s, "admin", REGISTER.replace("payroll", service))
+            run(s, "admin", f"REPORT {service} a PASSING")
             run(s, "admin", f"REPORT {service} a CRITICAL")
         while "other" not in (frame := str(c.read())):
             assert "payroll" not in frame

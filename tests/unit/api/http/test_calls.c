@@ -306,6 +306,7 @@ static void history_requires_read_permission(void **state)
         {REGISTER, "{\"Name\":\"db\",\"ID\":\"b\",\"Port\":80,\"Check\":{\"TTL\":\"1h\"}}"},
         {"PUT /v1/agent/check/pass/service:a", ""},
         {"PUT /v1/agent/check/fail/service:a?note=disk", ""},
+        {"PUT /v1/agent/check/pass/service:b", ""},
         {"PUT /v1/agent/check/fail/service:b", ""},
     };
     for (size_t i = 0; i < sizeof(calls) / sizeof(calls[0]); i++)

@@ -251,7 +251,7 @@ static void load_instances(struct notify_fixture *f, struct notify_node *node)
                                                   .instance = i,
                                                   .old_spec = i->spec,
                                                   .new_spec = i->spec,
-                                                  .old_state = STATE_STARTING,
+                                                  .old_state = STATE_NONE,
                                                   .new_state = i->state,
                                                   .is_quiet = true,
                                                   .revision = i->revision}};

@@ -91,7 +91,7 @@ static void lease_expiry_produces_events(void **state)
     notify_advance(&f, 11000);
     assert_string_equal(new_events(), "expired web/a (0/0), service_down web/ (0/0)");
     notify_add(&f, "web", "c", 0);
-    assert_string_equal(new_events(), "service_up web/ (1/1)");
+    assert_string_equal(new_events(), "removed web/a (1/1), service_up web/ (1/1)");
 }
 
 static void drain_and_deregister_produce_no_events(void **state)
@@ -117,11 +117,15 @@ static void removal_resolves_alerts(void **state)
     assert_string_equal(new_events(), "removed web/a (0/0), removed web/ (0/0)");
 }
 
-static void never_healthy_service_is_not_reported_down(void **state)
+static void never_healthy_service_is_down_after_its_allowance(void **state)
 {
     dns_fixture_add(&f.dns, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1", .check = "ttl 1d"});
     dns_fixture_report(&f.dns, "web", "a", CHECK_CRITICAL);
-    assert_string_equal(new_events(), "critical web/a (0/1)");
+    notify_advance(&f, START_ALLOWANCE_MS - 100);
+    assert_string_equal(new_events(), "");
+    notify_advance(&f, 100);
+    assert_string_equal(alert_history_next(f.nodes[0].events, 0)->reason, "ttl 1d");
+    assert_string_equal(new_events(), "critical web/a (0/1), service_down web/ (0/1)");
 }
 
 static void conditions_are_reported_once(void **state)
@@ -211,7 +215,7 @@ int main(void)
         TEST(lease_expiry_produces_events),
         TEST(drain_and_deregister_produce_no_events),
         TEST(removal_resolves_alerts),
-        TEST(never_healthy_service_is_not_reported_down),
+        TEST(never_healthy_service_is_down_after_its_allowance),
         TEST(conditions_are_reported_once),
         TEST(history_is_bounded),
         TEST(alerts_are_bounded),

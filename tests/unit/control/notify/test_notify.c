@@ -284,7 +284,7 @@ static void active_alerts_are_repeated(void **state)
            "7210 ops again: critical web/a\n");
     set_passing("web", "a");
     notify_advance(&f, 5 * HOUR);
-    expect("8410 ops: passing web/a after 8400s\n");
+    expect("8410 ops: passing web/a after 8400s removed web/c after 8395s\n"); /* Two were healthy before c expired. */
     notify_fixture_fini(&f);
 }
 

@@ -317,8 +317,9 @@ static void malformed_state_is_skipped(void **state)
     notify_advance(&f, MINUTE);
     notify_fixture_set_leader(&f, 1);
     notify_advance(&f, MINUTE);
-    /* One valid value refers to web/a, which is reported because it is not registered. */
-    assert_int_equal(f.n_received, 1);
+    /* Two valid values refer to web and web/a, which are reported because they are not registered. */
+    assert_string_equal(notify_log(&f),
+                        "0 ops: removed web after 1700000100s\n70 ops: removed web/a after 1700000100s\n");
     notify_fixture_fini(&f);
 }
 

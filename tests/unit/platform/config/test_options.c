@@ -121,6 +121,7 @@ static void service_options_match_the_specification(void **state)
         {"failover", NULL, NULL, "", NULL, "dc2.service.local", NULL, NULL, RELOADS},
         {"protect_threshold", NULL, NULL, "0", "100", "", "0.5", "50", RELOADS},
         {"protect_time", NULL, NULL, "1s", "1d", "0", "25h", "1m", RELOADS},
+        {"min_instances", NULL, NULL, "0", "65535", "", "65536", "2", RELOADS},
         {"check", NULL, NULL, "ttl 15s", "tcp://:80", NULL, "ping", "tcp://:80", RELOADS},
     };
     config_check_section(&service_section, OPTIONS(specs), NULL);

@@ -1,0 +1,450 @@
+/* Keeps the alerts in line with the present state of the registry.
+ *
+ * A change, the end of a start allowance and the verification of a saved alert all take the same steps. They update the
+ * alert of the instance, and then judge its service: its shortages, and whether it is down (control/notify/rules.h). An
+ * update that leaves an alert as it was produces no event. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/minmax.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
+#include "control/notify/rules.h"
+#include "control/notify/tracker.h"
+#include "model/spec/attribute.h"
+
+#define REASON_MAX          (CHECKS_REASON_MAX + SOURCE_MAX) /* holds check output or the description of a crash */
+#define ALLOWANCES_PER_TICK 500
+
+struct occasion occasion_now(const struct alert_tracker *tracker, const char *service, uint64_t wall_us)
+{
+    static const struct service absent = {.n_registered = 0};
+    struct occasion o = {.service = registry_service(tracker->registry, service),
+                         .revision = registry_revision(tracker->registry),
+                         .wall_us = wall_us};
+    CSTR_COPY(o.name, service);
+    if (o.service == NULL)
+        o.service = &absent;
+    return o;
+}
+
+struct alert_update update_for(const struct occasion *o, const char *subject, enum alert_kind kind)
+{
+    return (struct alert_update){
+        .event = {.number = instance_event_number(o->revision) + (subject == NULL),
+                  .wall_us = o->wall_us,
+                  .kind = kind,
+                  .severity = alert_kind_is_failure(kind) ? SEVERITY_WARNING : SEVERITY_INFO,
+                  .service = o->name,
+                  .subject = subject,
+                  .n_served = service_served_count(o->service),
+                  .n_registered = o->service->n_registered},
+        .skips_history = o->is_quiet,
+        .is_cluster_wide = true,
+    };
+}
+
+/* ── registered instances ── */
+
+/* A drain counts as a removal, which resolves an alert. STATE_STARTING is a failure once the allowance is over. */
+const enum alert_kind kind_of_state[] = {
+    [STATE_STARTING] = ALERT_CRITICAL, [STATE_PASSING] = ALERT_PASSING,     [STATE_WARNING] = ALERT_PASSING,
+    [STATE_CRITICAL] = ALERT_CRITICAL, [STATE_HELD] = ALERT_FLAPPING,       [STATE_LOST] = ALERT_EXPIRED,
+    [STATE_DRAINING] = ALERT_REMOVED,  [STATE_MAINTENANCE] = ALERT_REMOVED,
+};
+
+/* The agent knows a container's health settings, so it times the allowance itself and reports no failure meanwhile. */
+static bool is_container(const struct instance_spec *spec)
+{
+    return spec->n_checks > 0 && strcmp(spec->more->checks[spec->n_checks - 1].text, CHECK_OF_CONTAINER) == 0;
+}
+
+static bool is_unhealthy(enum instance_state state)
+{
+    return state == STATE_STARTING || state == STATE_CRITICAL;
+}
+
+/* Begins the allowance of an instance whose checks start over, and ends it once the instance is no longer waiting for
+ * its first success. */
+static void track_allowance(struct allowances *all, const struct effect *x, uint64_t wall_us)
+{
+    const struct instance *i = x->u.change.instance;
+    enum instance_state old = x->u.change.old_state;
+    struct allowance *a = allowance_find(all, i->service, i);
+    bool awaits_success = is_unhealthy(i->state) && !i->has_passed;
+    if (!awaits_success || is_container(i->spec)) {
+        allowance_end(all, a);
+        return;
+    }
+    bool starts_over = !is_unhealthy(old) || (old == STATE_CRITICAL && i->state == STATE_STARTING);
+    if (starts_over)
+        a = allowance_begin(all, i->service, i, wall_us);
+    if (a == NULL || i->state == old)
+        return;
+    char reason[CHECKS_REASON_MAX];
+    free(a->reason);
+    a->reason = i->state == STATE_CRITICAL ? strdup(effect_health_reason(x, reason)) : NULL;
+}
+
+static bool is_starting(const struct alert_tracker *tracker, const struct instance *i)
+{
+    if (is_container(i->spec))
+        return i->state == STATE_STARTING;
+    return allowance_find(&tracker->allowances, i->service, i) != NULL;
+}
+
+void judge_instance(struct alert_tracker *tracker, const struct occasion *o, const struct instance *i,
+                    const char *reason)
+{
+    struct alert *alert = alerts_find(&tracker->alerts, o->name, i->spec->id);
+    struct alert_update update = update_for(o, i->spec->id, kind_of_state[i->state]);
+    if (is_starting(tracker, i)) {
+        if (!is_raised(alert))
+            return;
+        update.event.kind = alert->newest->event.kind;
+    }
+    if (i->state == STATE_STARTING)
+        update.event.reason = "its checks have no result, although its start allowance is over";
+    else if (i->state == STATE_CRITICAL || i->state == STATE_HELD)
+        update.event.reason = reason;
+    update.spec = i->spec;
+    if (!o->is_quiet) /* Otherwise the other instances may not be loaded yet. */
+        update.n_expected = MAX(o->service->n_served + i->has_passed, 1U);
+    update_alert(tracker, alert, &update);
+}
+
+/* ── instances that are gone ── */
+
+/* Returns the alert of the instance that `i` has replaced after a crash, or NULL. Instances that were running side by
+ * side are no loop. */
+static struct alert *crashed_predecessor(const struct alert_table *table, const struct instance *i)
+{
+    const struct alert_group *group = alerts_find_group(table, i->service->name);
+    if (group == NULL || group->last_crashed == NULL || i->order <= group->last_order)
+        return NULL;
+    bool is_back = list_is_empty(&group->last_crashed->evictable);
+    return is_back ? NULL : group->last_crashed;
+}
+
+static void note_predecessor(struct alert *alert, const struct instance *crashed)
+{
+    const struct service *s = crashed->service;
+    alert->group->last_crashed = alert;
+    alert->group->last_order = crashed->order;
+    if (s->n_registered > 0) {
+        const struct instance *newest = CONTAINER_OF(s->ordered.prev, struct instance, link);
+        alert->group->last_order = MAX((uint64_t)crashed->order, (uint64_t)newest->order);
+    }
+}
+
+void end_loss(struct alert_tracker *tracker, const struct occasion *o, struct alert *alert, const char *reason)
+{
+    struct alert_update update = update_for(o, alert->newest->event.subject, ALERT_REMOVED);
+    update.event.reason = reason;
+    update.spec = alert->newest->spec;
+    update.is_unregistered = true;
+    update_alert(tracker, alert, &update);
+}
+
+void end_loss_if_replaced(struct alert_tracker *tracker, const struct occasion *o, struct alert *alert)
+{
+    if (o->service->n_served >= alert->n_expected && !alert_is_looping(alert))
+        end_loss(tracker, o, alert, "the service has as many healthy instances as before");
+}
+
+/* Chooses the kind of event for a removal. An expiry is a failure outside a drain or maintenance. A crash is one during
+ * a drain too, because the agent drains a container that is being killed. */
+static enum alert_kind kind_of_removal(const struct effect *x)
+{
+    bool was_in_maintenance = x->u.change.old_state == STATE_MAINTENANCE;
+    bool was_drained = x->u.change.old_state == STATE_DRAINING || was_in_maintenance;
+    if (x->u.change.kind == CHANGE_EXPIRED && !was_drained)
+        return ALERT_EXPIRED;
+    if (x->u.change.kind == CHANGE_CRASHED && !was_in_maintenance)
+        return ALERT_CRASHED;
+    return ALERT_REMOVED;
+}
+
+/* Writes what has crashed and, in a loop, how often: "container web1 on app1, 3 times in a row". The instance's ID does
+ * not tell a reader that. */
+static void describe_crash(const struct instance_spec *spec, uint32_t n_crashes, char out[REASON_MAX])
+{
+    const char *source = attribute_text(spec, ATTRIBUTE_SOURCE);
+    const char *origin = "";
+    const char *separator = "";
+    if (source != NULL) {
+        origin = attribute_source_origin(source);
+        separator = ", ";
+    }
+    if (n_crashes < CRASH_LOOP_CRASHES)
+        snprintf(out, REASON_MAX, "%s", origin);
+    else
+        snprintf(out, REASON_MAX, "%s%s%" PRIu32 " times in a row", origin, separator, n_crashes);
+}
+
+/* Records a crash. An instance with a new ID continues the count of its predecessor and, if that is still active, its
+ * alert, so that a loop is one alert. */
+static void record_crash(struct alert_tracker *tracker, const struct instance *i, struct alert *alert,
+                         struct alert_update update)
+{
+    char reason[REASON_MAX];
+    struct alert *counted = alert != NULL ? alert : crashed_predecessor(&tracker->alerts, i);
+    update.n_crashes = count_crashes(counted, update.event.wall_us);
+    describe_crash(update.spec, update.n_crashes, reason);
+    update.event.reason = reason;
+    if (alert == NULL && update.n_crashes > 1 && alert_is_active(counted)) {
+        alert = counted;
+        update.event.subject = alert->newest->event.subject;
+        update.spec = alert->newest->spec;
+    }
+    alert = update_alert(tracker, alert, &update);
+    if (alert != NULL)
+        note_predecessor(alert, i);
+}
+
+static void judge_removal(struct alert_tracker *tracker, const struct occasion *o, const struct effect *x)
+{
+    struct alert *alert = alerts_find(&tracker->alerts, o->name, o->spec->id);
+    struct alert_update update = update_for(o, o->spec->id, kind_of_removal(x));
+    bool was_healthy = !is_unhealthy(x->u.change.old_state);
+    update.spec = o->spec;
+    update.is_unregistered = true;
+    update.is_automatic_removal = x->u.change.kind == CHANGE_REMOVED || x->u.change.kind == CHANGE_EXPIRED;
+    update.n_expected = MAX(o->service->n_served + was_healthy, 1U);
+    if (update.event.kind == ALERT_CRASHED) {
+        record_crash(tracker, x->u.change.instance, alert, update);
+        return;
+    }
+    if (update.event.kind == ALERT_REMOVED && x->u.change.kind == CHANGE_EXPIRED)
+        update.event.reason = "its lease expired during a drain";
+    alert = update_alert(tracker, alert, &update);
+    if (is_raised(alert)) /* The replacement may have come first. */
+        end_loss_if_replaced(tracker, o, alert);
+}
+
+/* ── shortages ── */
+
+static bool has_tag_check(const struct instance *i, const char *tag)
+{
+    char text[CHECK_SPEC_TEXT_MAX];
+    const struct check_spec *fallback = i->service->policy.check;
+    if (i->spec->n_checks == 0)
+        return fallback != NULL && strcmp(check_tag(fallback, text), tag) == 0;
+    for (size_t k = 0; k < i->spec->n_checks; k++)
+        if (strcmp(check_tag(&i->spec->more->checks[k], text), tag) == 0)
+            return true;
+    return false;
+}
+
+/* Returns ALERT_RESTORED if a served instance has the check tag, ALERT_SHORTAGE if one could get it, and otherwise
+ * ALERT_REMOVED. */
+static enum alert_kind judge_tag(const struct service *s, const char *tag)
+{
+    enum alert_kind kind = ALERT_REMOVED;
+    if (s->n_registered == 0)
+        return kind;
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
+        if (instance_is_served(i) && spec_has_check_tag(i->spec, tag))
+            return ALERT_RESTORED;
+        bool is_drained = kind_of_state[i->state] == ALERT_REMOVED;
+        if (kind == ALERT_REMOVED && !is_drained && has_tag_check(i, tag))
+            kind = ALERT_SHORTAGE;
+    }
+    return kind;
+}
+
+static void update_tag_alert(struct alert_tracker *tracker, const struct occasion *o, const char *tag)
+{
+    char subject[ALERT_SUBJECT_MAX];
+    snprintf(subject, sizeof(subject), SHORTAGE_OF_TAG "%s", tag);
+    struct alert_update update = update_for(o, subject, judge_tag(o->service, tag));
+    if (update.event.kind == ALERT_SHORTAGE) {
+        update.event.severity = SEVERITY_CRITICAL;
+        update.event.reason = "no healthy instance has it any more";
+    }
+    update_alert(tracker, alerts_find(&tracker->alerts, o->name, subject), &update);
+}
+
+/* Raises an alert for each check tag that has lost its last holder by this change, unless that is a clean stop. A tag
+ * that no instance has ever had, such as `replica` on a single database server, raises none. */
+static void judge_former_tags(struct alert_tracker *tracker, const struct occasion *o, const struct effect *x)
+{
+    const struct instance_spec *old = x->u.change.old_spec;
+    enum instance_state state = x->u.change.new_state;
+    bool is_stopped = kind_of_state[state] == ALERT_REMOVED || state == STATE_STARTING;
+    if (x->u.change.is_removed)
+        is_stopped = kind_of_removal(x) == ALERT_REMOVED;
+    if (old == NULL || is_stopped)
+        return;
+    for (size_t k = spec_n_registered_tags(old); k < old->n_tags; k++)
+        update_tag_alert(tracker, o, old->more->tags[k]);
+}
+
+/* Compares the service with min_instances. A shortage must outlast an allowance, in which a restart can complete. */
+static void judge_count(struct alert_tracker *tracker, const struct occasion *o)
+{
+    const struct service *s = o->service;
+    struct alert *alert = alerts_find(&tracker->alerts, o->name, SHORTAGE_OF_INSTANCES);
+    uint32_t n_counted = s->n_served;
+    if (!is_raised(alert))
+        n_counted += s->by_state[STATE_STARTING];
+    bool is_short = n_counted < s->policy.min_instances;
+    if (is_short && !is_raised(alert) && !o->is_allowance_over) {
+        if (allowance_begin(&tracker->allowances, s, NULL, o->wall_us) != NULL)
+            return;
+    }
+    allowance_end(&tracker->allowances, allowance_find(&tracker->allowances, s, NULL));
+    char reason[sizeof("min_instances is 65535")];
+    struct alert_update update = update_for(o, SHORTAGE_OF_INSTANCES, is_short ? ALERT_SHORTAGE : ALERT_RESTORED);
+    if (is_short) {
+        snprintf(reason, sizeof(reason), "min_instances is %u", s->policy.min_instances);
+        update.event.reason = reason;
+    }
+    update_alert(tracker, alert, &update);
+}
+
+/* ── services ── */
+
+static struct service_facts gather_facts(const struct alert_table *table, const struct occasion *o, bool was_down)
+{
+    const struct service *s = o->service;
+    const struct alert_group *group = alerts_find_group(table, o->name);
+    struct service_facts f = {
+        .n_served = service_served_count(s),
+        .has_failure = s->n_failed > 0, /* The table may have no room for their alerts. */
+        .has_candidate = s->n_registered > s->by_state[STATE_DRAINING] + s->by_state[STATE_MAINTENANCE],
+        .was_down = was_down,
+    };
+    if (group == NULL)
+        return f;
+    if (!list_is_empty(&group->failures) || !list_is_empty(&group->losses) || !list_is_empty(&group->shortages))
+        f.has_failure = true;
+    if (was_down) {
+        LIST_FOR_EACH (const struct alert, alert, &table->looping, looping)
+            if (alert->group == group && alert_is_active(alert))
+                f.n_looping++;
+    }
+    return f;
+}
+
+void judge_service(struct alert_tracker *tracker, const struct occasion *o)
+{
+    static const enum alert_kind kinds[] = {
+        [VERDICT_UP] = ALERT_SERVICE_UP, [VERDICT_DOWN] = ALERT_SERVICE_DOWN, [VERDICT_IDLE] = ALERT_REMOVED};
+    struct alert_group *group = alerts_find_group(&tracker->alerts, o->name);
+    if (group != NULL) {
+        LIST_FOR_EACH_SAFE (struct alert, shortage, &group->shortages, in_group) {
+            const char *tag = ascii_after_prefix(shortage->newest->event.subject, SHORTAGE_OF_TAG);
+            if (tag != NULL)
+                update_tag_alert(tracker, o, tag);
+        }
+    }
+    judge_count(tracker, o);
+
+    struct alert *alert = alerts_find(&tracker->alerts, o->name, NULL);
+    enum service_verdict verdict = service_verdict(gather_facts(&tracker->alerts, o, is_raised(alert)));
+    struct alert_update update = update_for(o, NULL, kinds[verdict]);
+    if (verdict == VERDICT_DOWN)
+        update.event.severity = SEVERITY_CRITICAL;
+    update.spec = o->spec;
+    update.is_unregistered = o->service->n_registered == 0;
+    update.is_automatic_removal = o->is_automatic_removal;
+    update_alert(tracker, alert, &update);
+}
+
+/* Updates the alert of an instance that is still registered. If it has become healthy, it may replace lost instances,
+ * unless it was lost itself. */
+static void judge_change(struct alert_tracker *tracker, const struct occasion *o, const struct effect *x)
+{
+    char reason[CHECKS_REASON_MAX] = "";
+    const struct instance *i = x->u.change.instance;
+    const struct alert_event *latest = alert_latest(tracker, o->name, i->spec->id);
+    bool is_back = latest != NULL && is_loss(latest->kind);
+    if (i->state == STATE_CRITICAL || i->state == STATE_HELD)
+        effect_health_reason(x, reason);
+    judge_instance(tracker, o, i, reason);
+
+    struct alert_group *group = alerts_find_group(&tracker->alerts, o->name);
+    bool has_become_healthy = instance_is_healthy(i) && !instance_state_is_served(x->u.change.old_state);
+    if (group == NULL || !has_become_healthy || is_back)
+        return;
+    LIST_FOR_EACH_SAFE (struct alert, lost, &group->losses, in_group)
+        end_loss_if_replaced(tracker, o, lost);
+}
+
+void alert_tracker_change(struct alert_tracker *tracker, const struct effect *change, uint64_t wall_us)
+{
+    bool has_expired_in_maintenance =
+        change->u.change.kind == CHANGE_EXPIRED && change->u.change.old_state == STATE_MAINTENANCE;
+    struct occasion o = {
+        .service = change->u.change.service,
+        .spec = change->u.change.is_removed ? change->u.change.old_spec : change->u.change.new_spec,
+        .revision = change->u.change.revision,
+        .wall_us = wall_us,
+        .is_quiet = change->u.change.is_quiet,
+        /* These raise no alert, but `rollcall explain` must still know the service afterwards. */
+        .is_automatic_removal = change->u.change.kind == CHANGE_REMOVED || has_expired_in_maintenance,
+    };
+    CSTR_COPY(o.name, o.service->name);
+    if (change->u.change.instance != NULL) {
+        track_allowance(&tracker->allowances, change, wall_us);
+        if (change->u.change.is_removed)
+            judge_removal(tracker, &o, change);
+        else
+            judge_change(tracker, &o, change);
+        judge_former_tags(tracker, &o, change);
+    }
+    judge_service(tracker, &o);
+}
+
+/* ── timers ── */
+
+static void expire_allowance(struct alert_tracker *tracker, struct allowance *a, uint64_t wall_us)
+{
+    char reason[CHECKS_REASON_MAX];
+    const struct instance *i = a->instance;
+    struct occasion o = occasion_now(tracker, a->service->name, wall_us);
+    o.is_allowance_over = i == NULL;
+    CSTR_COPY(reason, cstr_or_empty(a->reason));
+    allowance_end(&tracker->allowances, a);
+    if (i != NULL) {
+        o.spec = i->spec;
+        judge_instance(tracker, &o, i, reason);
+    }
+    judge_service(tracker, &o);
+}
+
+static uint64_t end_allowances(struct alert_tracker *tracker, uint64_t wall_us)
+{
+    unsigned n_ended = 0;
+    LIST_WHILE_FIRST (struct allowance, oldest, &tracker->allowances.oldest_first, link) {
+        uint64_t left_ms = remaining_ms(oldest->began_us, START_ALLOWANCE_MS * UINT64_C(1000), wall_us);
+        if (left_ms > 0 || n_ended == ALLOWANCES_PER_TICK)
+            return left_ms;
+        expire_allowance(tracker, oldest, wall_us);
+        n_ended++;
+    }
+    return UINT64_MAX;
+}
+
+static uint64_t end_loops(struct alert_table *table, uint64_t wall_us)
+{
+    LIST_WHILE_FIRST (struct alert, alert, &table->looping, looping) {
+        uint64_t left_ms = remaining_ms(alert->last_crash_us, CRASH_LOOP_GAP_US, wall_us);
+        if (left_ms > 0)
+            return left_ms;
+        list_remove(&alert->looping);
+        if (alert_is_active(alert))
+            alerts_set_unverified(table, alert, true);
+    }
+    return UINT64_MAX;
+}
+
+uint64_t alert_tracker_tick(struct alert_tracker *tracker, uint64_t wall_us)
+{
+    uint64_t allowance_ms = end_allowances(tracker, wall_us);
+    uint64_t loop_ms = end_loops(&tracker->alerts, wall_us);
+    return MIN(allowance_ms, loop_ms);
+}

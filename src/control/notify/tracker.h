@@ -1,0 +1,97 @@
+/* Internal interface between alert_event.c, which records alerts, and judge.c, which decides them. */
+#ifndef CONTROL_NOTIFY_TRACKER_H
+#define CONTROL_NOTIFY_TRACKER_H
+
+#include "control/notify/alerts.h"
+#include "control/notify/allowance.h"
+#include "control/notify/recent_events.h"
+
+struct alert_tracker {
+    const struct registry *registry;
+    struct alert_table alerts;
+    struct allowances allowances;
+    struct recent_events history;
+    bool has_new_events; /* this process has generated an event, in addition to any restored ones */
+};
+
+struct alert_update {
+    struct alert_event event;
+    struct instance_spec *spec; /* becomes alert_record.spec */
+    bool skips_history;         /* update the alert without adding the event to the history */
+    bool is_unregistered;       /* the instance or service is no longer registered */
+    bool is_automatic_removal;  /* a lease expiry or a check's `remove=` caused it; may be unset for a failure */
+    bool is_cluster_wide, names_node;
+    uint32_t n_crashes;  /* in a row, if the instance has just crashed; 0 for a crash that is verified or recalled */
+    uint32_t n_expected; /* for an alert that this update raises */
+    uint64_t excluded;
+};
+
+/* Why and when a service is judged. */
+struct occasion {
+    char name[SERVICE_NAME_MAX + 1];
+    const struct service *service; /* never NULL; without instances if it is not in the registry */
+    struct instance_spec *spec;    /* of the instance concerned, or NULL */
+    uint64_t revision, wall_us;
+    bool is_quiet;             /* Watchers do not see the change, so it stays out of the history. */
+    bool is_automatic_removal; /* The instance has left without a deregistration. */
+    bool is_allowance_over;    /* that of the service */
+};
+
+/* Returns true for the failures that end an instance's registration. */
+static inline bool is_loss(enum alert_kind k)
+{
+    return k == ALERT_EXPIRED || k == ALERT_CRASHED;
+}
+
+static inline bool is_raised(const struct alert *alert) /* Accepts NULL. */
+{
+    return alert != NULL && alert_is_active(alert);
+}
+
+/* Returns what is left of a period, in milliseconds. It is over if the clock has gone back to before its start. */
+static inline uint64_t remaining_ms(uint64_t began_us, uint64_t duration_us, uint64_t wall_us)
+{
+    if (wall_us < began_us || wall_us - began_us >= duration_us)
+        return 0;
+    return (began_us + duration_us - wall_us + 999) / 1000;
+}
+
+/* Returns the number of crashes in a row, including one that has just happened. `alert` may be NULL. */
+static inline uint32_t count_crashes(const struct alert *alert, uint64_t wall_us)
+{
+    if (alert == NULL || remaining_ms(alert->last_crash_us, CRASH_LOOP_GAP_US, wall_us) == 0)
+        return 1;
+    return alert->n_crashes + 1;
+}
+
+/* A revision has two event numbers: the even one for the instance, and the odd one for its service. */
+static inline uint64_t instance_event_number(uint64_t revision)
+{
+    return 2 * revision;
+}
+
+/* alert_event.c */
+
+/* Raises, changes or resolves the subject's alert, which is NULL if it has none. Repeating the current state only
+ * verifies the alert. If the event cannot be recorded, a new failure is counted as dropped, and an active alert is
+ * marked unverified. Returns the alert, or NULL if there is none. */
+struct alert *update_alert(struct alert_tracker *tracker, struct alert *alert, struct alert_update *update);
+
+/* judge.c */
+
+extern const enum alert_kind kind_of_state[]; /* by enum instance_state */
+
+/* Returns an occasion other than a change of the registry. */
+struct occasion occasion_now(const struct alert_tracker *tracker, const char *service, uint64_t wall_us);
+struct alert_update update_for(const struct occasion *o, const char *subject, enum alert_kind kind);
+/* Raises or resolves the alert of a registered instance. `reason` explains a failure. While the instance is starting,
+ * its alert stays as it is. */
+void judge_instance(struct alert_tracker *tracker, const struct occasion *o, const struct instance *i,
+                    const char *reason);
+/* Resolves the alert of an instance or a service that is not registered. */
+void end_loss(struct alert_tracker *tracker, const struct occasion *o, struct alert *alert, const char *reason);
+void end_loss_if_replaced(struct alert_tracker *tracker, const struct occasion *o, struct alert *alert);
+/* Updates the service's shortages, and then raises or resolves its own alert. */
+void judge_service(struct alert_tracker *tracker, const struct occasion *o);
+
+#endif

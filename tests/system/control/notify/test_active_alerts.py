@@ -1,0 +1,12 @@
+"""Every node agrees on what is wrong now. tests/unit/control/notify/test_rules.c has the rules themselves."""
+
+from listing import alerts
+from waiting import wait_until
+
+
+def test_min_instances_begins_with_an_allowance_and_a_replacement_ends_an_outage(server):
+    s = server(config="[service web]\nmin_instances = 2\n")
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "old")
+    s.call("DEREGISTER", "web", "old", "CRASHED")
+    s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "new")
+    wait_until(lambda: alerts(s, "web") == ["crashed", "service_down", "removed", "service_up"])

@@ -1,0 +1,243 @@
+/* Tests that alerts follow the present state of a service through deployments, while instance IDs come and go. The
+ * notifier has no grouping window, so the log shows every alert. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "control/notify/alerts.h"
+#include "tests/unit/control/notify/notify_fixture.h"
+
+#define SECOND 1000
+#define MINUTE (60 * SECOND)
+#define HOUR   (60 * MINUTE)
+
+static struct notify_fixture f;
+
+static int setup(void **state)
+{
+    notify_fixture_init(&f, 2, "[notify ops]\ntype = syslog\ngroup_wait = 0\nrepeat_interval = 0\n");
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    notify_fixture_fini(&f);
+    return 0;
+}
+
+/* Lets time pass, and compares the messages since the last call. */
+static void expect_after(uint64_t ms, const char *log)
+{
+    notify_advance(&f, ms);
+    assert_string_equal(notify_log(&f), log);
+}
+
+static void expect_active(uint64_t count)
+{
+    struct notify_totals totals;
+    for (size_t i = 0; i < f.n_nodes; i++) {
+        notify_totals(f.nodes[i].notify, &totals);
+        assert_int_equal(totals.active, count);
+    }
+}
+
+static void start(const char *id, const char *check)
+{
+    dns_fixture_add(&f.dns, "web", &(struct test_instance){.id = id, .address = "10.0.0.1", .check = check});
+}
+
+static void report(const char *id, enum check_status status)
+{
+    dns_fixture_report(&f.dns, "web", id, status);
+}
+
+static void crash(const char *id)
+{
+    struct event ev = {.type = EVENT_DEREGISTER, .service = "web", .id = id, .u.deregister.has_crashed = true};
+    dns_fixture_event(&f.dns, &ev);
+}
+
+static void require_instances(uint16_t count)
+{
+    const struct service_policy defaults = {.ttl_s = 5};
+    const struct service_section web = {.name = "web", .policy = {.ttl_s = 5, .min_instances = count}};
+    dns_fixture_policy(&f.dns, &defaults, &web, count > 0);
+}
+
+static void slow_start_is_silent(void **state)
+{
+    notify_add(&f, "web", "a", 0);
+    dns_fixture_remove(&f.dns, "web", "a");
+    start("b", "ttl 1d");
+    report("b", CHECK_CRITICAL);
+    expect_after(59 * SECOND, "");
+    assert_string_equal(alert_failure_reason(f.nodes[1].events, registry_find(f.dns.registry, "web", "b")), "ttl 1d");
+    report("b", CHECK_PASSING);
+    expect_after(HOUR, "");
+}
+
+static void replacement_that_never_passes_is_an_outage(void **state)
+{
+    notify_add(&f, "web", "a", 0);
+    dns_fixture_remove(&f.dns, "web", "a");
+    start("b", "ttl 1d");
+    expect_after(2 * MINUTE, "60 ops: service_down web critical web/b\n");
+    start("c", "ttl 1d");
+    dns_fixture_remove(&f.dns, "web", "b");
+    expect_after(10 * SECOND, "120 ops: removed web/b after 60s\n");
+    report("c", CHECK_PASSING);
+    expect_after(HOUR, "130 ops: service_up web after 70s\n");
+    expect_active(0);
+}
+
+static void agent_times_the_allowance_of_a_container(void **state)
+{
+    start("a", CHECK_OF_CONTAINER);
+    expect_after(10 * MINUTE, "");
+    dns_fixture_remove(&f.dns, "web", "a");
+    start("b", CHECK_OF_CONTAINER);
+    struct event ev = {
+        .type = EVENT_REPORT, .service = "web", .id = "b", .u.report = {.status = CHECK_CRITICAL, .check = "1"}};
+    dns_fixture_event(&f.dns, &ev);
+    expect_after(SECOND, "600 ops: service_down web critical web/b\n");
+}
+
+static void each_replacement_ends_one_loss(void **state)
+{
+    notify_add(&f, "web", "a", 0);
+    notify_add(&f, "web", "b", 0);
+    notify_add(&f, "web", "c", 0);
+    notify_add(&f, "web", "d", 0);
+    crash("a");
+    crash("b");
+    crash("c");
+    expect_after(MINUTE, "0 ops: crashed web/a crashed web/b crashed web/c\n");
+    notify_add(&f, "web", "b", 0);
+    expect_after(MINUTE, "60 ops: passing web/b after 60s\n");
+    notify_add(&f, "web", "e", 0);
+    expect_after(MINUTE, "120 ops: removed web/c after 120s\n");
+    notify_add(&f, "web", "f", 0);
+    expect_after(MINUTE, "180 ops: removed web/a after 180s\n");
+    expect_active(0);
+}
+
+static void replacement_may_precede_the_expiry(void **state)
+{
+    notify_add(&f, "web", "a", 30 * SECOND);
+    notify_add(&f, "web", "b", 0);
+    report("a", CHECK_CRITICAL);
+    notify_add(&f, "web", "c", 0);
+    expect_after(MINUTE, "0 ops: critical web/a\n30 ops: removed web/a after 30s\n");
+}
+
+static void loss_ends_after_a_day(void **state)
+{
+    notify_add(&f, "web", "a", 0);
+    crash("a");
+    expect_after(23 * HOUR, "0 ops: service_down web crashed web/a\n");
+    notify_advance(&f, HOUR);
+    f.nodes[0].needs_tick = f.nodes[1].needs_tick = true; /* The module's hourly certificate check does that. */
+    notify_advance(&f, SECOND);
+    f.nodes[0].needs_tick = f.nodes[1].needs_tick = true;
+    expect_after(SECOND, "86400 ops: removed web/a after 86400s removed web after 86400s\n");
+    expect_active(0);
+}
+
+/* Runs `count` instances with new IDs one after the other, each for ten seconds. */
+static void churn(int count, bool become_healthy)
+{
+    for (int i = 0; i < count; i++) {
+        char id[16];
+        snprintf(id, sizeof(id), "i%d", i);
+        start(id, "ttl 1d");
+        if (become_healthy)
+            report(id, CHECK_PASSING);
+        notify_advance(&f, 9 * SECOND);
+        crash(id);
+        notify_advance(&f, SECOND);
+    }
+}
+
+static void loop_of_new_ids_is_one_message(void **state)
+{
+    churn(90, false);
+    expect_after(0, "9 ops: service_down web crashed web/i0\n");
+    assert_string_equal(alert_latest(f.nodes[0].events, "web", "i0")->reason, "90 times in a row");
+    expect_active(2);
+    notify_add(&f, "web", "fixed", 0);
+    expect_after(HOUR, "1199 ops: removed web/i0 after 1190s service_up web after 1190s\n");
+    expect_active(0);
+}
+
+static void service_stays_down_while_its_only_instance_loops(void **state)
+{
+    churn(90, true);
+    expect_after(0, "9 ops: service_down web crashed web/i0\n10 ops: removed web/i0 after 1s service_up web after 1s\n"
+                    "19 ops: service_down web crashed web/i1\n20 ops: removed web/i1 after 1s service_up web after 1s\n"
+                    "29 ops: service_down web crashed web/i2\n");
+    expect_active(2);
+}
+
+static void min_instances_covers_clean_stops_and_absence(void **state)
+{
+    require_instances(2);
+    expect_after(2 * MINUTE, "60 ops: service_down web shortage web/instance count\n");
+    notify_add(&f, "web", "a", 0);
+    expect_after(MINUTE, "120 ops: service_up web after 60s\n");
+    notify_add(&f, "web", "b", 0);
+    expect_after(MINUTE, "180 ops: restored web/instance count after 120s\n");
+    dns_fixture_remove(&f.dns, "web", "b");
+    expect_after(50 * SECOND, "");
+    start("c", CHECK_OF_CONTAINER);
+    expect_after(10 * SECOND + 5 * MINUTE, "");
+    dns_fixture_remove(&f.dns, "web", "c");
+    expect_after(2 * MINUTE, "660 ops: shortage web/instance count\n");
+    notify_restart(&f, 0);
+    expect_after(2 * MINUTE, "");
+    require_instances(0);
+    expect_after(MINUTE, "840 ops: restored web/instance count after 180s\n");
+}
+
+static void losing_the_last_holder_of_a_check_tag_is_an_alert(void **state)
+{
+    start("a", "ttl 1d tag=primary");
+    start("b", "ttl 1d tag=primary");
+    expect_after(2 * MINUTE, "");
+    report("a", CHECK_PASSING);
+    report("a", CHECK_CRITICAL);
+    expect_after(MINUTE, "120 ops: shortage web/tag primary\n");
+    notify_restart(&f, 0);
+    expect_after(MINUTE, "");
+    report("b", CHECK_PASSING);
+    expect_after(MINUTE, "240 ops: restored web/tag primary after 120s\n");
+    crash("b");
+    expect_after(MINUTE, "300 ops: shortage web/tag primary crashed web/b\n");
+    start("b", "ttl 1d tag=primary");
+    report("b", CHECK_PASSING);
+    expect_after(MINUTE, "360 ops: passing web/b after 60s restored web/tag primary after 60s\n");
+    dns_fixture_remove(&f.dns, "web", "b");
+    expect_after(HOUR, "");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+        TEST(slow_start_is_silent),
+        TEST(replacement_that_never_passes_is_an_outage),
+        TEST(agent_times_the_allowance_of_a_container),
+        TEST(each_replacement_ends_one_loss),
+        TEST(replacement_may_precede_the_expiry),
+        TEST(loss_ends_after_a_day),
+        TEST(loop_of_new_ids_is_one_message),
+        TEST(service_stays_down_while_its_only_instance_loops),
+        TEST(min_instances_covers_clean_stops_and_absence),
+        TEST(losing_the_last_holder_of_a_check_tag_is_an_alert),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
