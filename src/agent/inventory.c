@@ -311,7 +311,7 @@ void source_remove_crashed(struct source *s, const char *key)
         return;
     LIST_FOR_EACH (struct local_instance, i, &g->instances, link)
         if (i->registered != NULL)
-            manifest_crashes_add(&s->inventory->crashes, registered_key(i));
+            manifest_crashes_add(&s->inventory->crashes, i->stated.service, i->registered);
     remove_group(g);
 }
 
@@ -393,6 +393,7 @@ static void add_item(const struct inventory *v, const struct local_instance *i, 
     strcpy(item->service, i->stated.service);
     item->spec = spec_ref(i->registered);
     item->is_draining = i->stated.is_draining;
+    item->is_starting = i->stated.is_starting;
     fill_reports(v, i, item);
 }
 
@@ -402,7 +403,7 @@ struct manifest *inventory_manifest(struct inventory *v)
     strcpy(m->suffix, v->host.suffix);
     m->is_complete = inventory_is_complete(v);
     m->may_lack_containers = v->may_lack_containers;
-    m->crashes = v->crashes;
+    manifest_crashes_copy(&m->crashes, &v->crashes);
     MAP_FOR_EACH (struct local_instance, i, &v->instances, node)
         if (i->registered != NULL)
             add_item(v, i, m);
@@ -452,6 +453,7 @@ void inventory_free(struct inventory *v)
         map_fini(&s->groups);
         free(s);
     }
+    manifest_crashes_fini(&v->crashes);
     health_free(v->health);
     registry_free(v->registry);
     effects_fini(&v->effects);

@@ -23,19 +23,27 @@ struct manifest_item {
     char service[SERVICE_NAME_MAX + 1];
     struct instance_spec *spec;      /* counted reference; exactly as it is registered */
     struct manifest_report *reports; /* owned; one for each check of `spec` */
-    bool is_draining;
+    bool is_draining, is_starting;
     bool awaits_result; /* A delegated check has no result yet. */
 };
 
 #define MANIFEST_CRASHES_MAX 256
 
-/* The instances that were last removed after a crash. It is state and not a message, so a manifest can be skipped. */
-struct manifest_crashes {
-    uint64_t keys[MANIFEST_CRASHES_MAX]; /* of manifest_key; 0 in an unused slot */
-    size_t next;                         /* the slot to overwrite next */
+struct manifest_crash {
+    uint64_t key; /* of manifest_key; 0 in an unused slot */
+    char service[SERVICE_NAME_MAX + 1];
+    struct instance_spec *spec; /* counted reference, or NULL */
 };
 
-void manifest_crashes_add(struct manifest_crashes *c, uint64_t key);
+/* The instances that were last removed after a crash. It is state and not a message, so a manifest can be skipped. */
+struct manifest_crashes {
+    struct manifest_crash ring[MANIFEST_CRASHES_MAX];
+    uint64_t n_added; /* ever */
+};
+
+void manifest_crashes_add(struct manifest_crashes *c, const char *service, struct instance_spec *spec);
+void manifest_crashes_copy(struct manifest_crashes *to, const struct manifest_crashes *from); /* `to` is empty. */
+void manifest_crashes_fini(struct manifest_crashes *c);
 void manifest_crashes_remove(struct manifest_crashes *c, uint64_t key);
 bool manifest_crashes_contain(const struct manifest_crashes *c, uint64_t key);
 

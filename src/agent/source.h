@@ -38,6 +38,9 @@ struct source_instance {
     enum check_status health;
     const char *output; /* explains `health`; may be NULL */
     bool is_draining;   /* The instance is registered but not served. */
+    /* It is within its start allowance. A check that has never passed is then not reported as failing, so that the
+     * instance remains in the state `starting`. */
+    bool is_starting;
 
     const char *check_address; /* an IP address that replaces the spec's in its checks, or NULL */
     /* The checks are untrusted, and connect only to the instance's address or `check_address`. source_put rejects
@@ -57,7 +60,8 @@ int source_put(struct source *s, const char *key, const struct source_instance *
                struct err *e) MUST_CHECK;
 /* Removes the instances under `key`. Ignores an unknown key. */
 void source_remove(struct source *s, const char *key);
-/* Does the same, and tells the server that they have crashed, which raises an alert. */
+/* Does the same, and tells the server that they have crashed, which raises an alert. One that the server has not
+ * seen yet is first registered, without being served. */
 void source_remove_crashed(struct source *s, const char *key);
 
 /* Returns what SOURCE_HOST_ADDRESS stands for now, or "" while that is unknown. */

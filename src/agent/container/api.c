@@ -19,6 +19,9 @@
 #define SIGNAL_MAX             64
 #define STOP_TIMEOUT_DEFAULT_S 10
 #define STOP_TIMEOUT_MAX_S     3600
+#define HEALTH_DEFAULT_S       30
+#define HEALTH_DEFAULT_RETRIES 3
+#define VERDICT_MAX_S          86400
 
 /* Returns the rest of `text` if it starts with `prefix`, or NULL. */
 static const char *after(const char *text, const char *prefix)
@@ -137,7 +140,24 @@ static void read_health(const json_t *state, struct api_state *out)
         out->health_text = "HEALTHCHECK: starting";
     } else {
         out->health_text = "HEALTHCHECK: unhealthy";
+        out->is_unhealthy = true;
     }
+}
+
+/* The engines give durations in nanoseconds, and 0 for a default. */
+static double read_setting(const json_t *healthcheck, const char *key, double unit, double fallback)
+{
+    double value = json_number_value(json_object_get(healthcheck, key));
+    return value > 0 ? value / unit : fallback;
+}
+
+static uint32_t read_verdict_time(const json_t *healthcheck)
+{
+    double start_period_s = read_setting(healthcheck, "StartPeriod", 1e9, 0);
+    double interval_s = read_setting(healthcheck, "Interval", 1e9, HEALTH_DEFAULT_S);
+    double timeout_s = read_setting(healthcheck, "Timeout", 1e9, HEALTH_DEFAULT_S);
+    double n_probes = read_setting(healthcheck, "Retries", 1, HEALTH_DEFAULT_RETRIES) + 1;
+    return (uint32_t)MIN(start_period_s + n_probes * (interval_s + timeout_s), (double)VERDICT_MAX_S);
 }
 
 static uint32_t read_stop_timeout(const json_t *value)
@@ -179,6 +199,8 @@ struct api_state api_read_state(const json_t *container)
     if (out.stop_signal == 0)
         out.stop_signal = API_SIGTERM;
     read_health(state, &out);
+    if (out.health != CHECK_NONE)
+        out.verdict_s = read_verdict_time(json_object_get(config, "Healthcheck"));
     return out;
 }
 
@@ -194,6 +216,8 @@ bool api_summary_contradicts(const json_t *summary, const struct api_state *stat
     const char *health = strchr(object_text(summary, "Status"), '('); /* as in "Up 9 seconds (healthy)" */
     if (health == NULL)
         return false;
+    if (strcmp(health, "(unhealthy)") == 0)
+        return !state->is_unhealthy;
     return (strcmp(health, "(healthy)") == 0) != (state->health == CHECK_PASSING);
 }
 

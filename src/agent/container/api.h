@@ -56,6 +56,8 @@ struct api_state {
     int exit_status;          /* of the last run */
     enum check_status health; /* the verdict of the HEALTHCHECK, or CHECK_NONE if there is no HEALTHCHECK */
     const char *health_text;  /* a constant that explains `health`, or NULL */
+    bool is_unhealthy;        /* `health` is critical, and not just because the HEALTHCHECK is still starting. */
+    uint32_t verdict_s;       /* The HEALTHCHECK's settings promise a verdict within this time; 0 without one. */
     double started_s;         /* Unix time, or 0 if unknown */
     int stop_signal;
     uint32_t stop_timeout_s; /* after which the engine sends SIGKILL */

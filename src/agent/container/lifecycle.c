@@ -79,10 +79,13 @@ bool lifecycle_inspected(struct container_lifecycle *l, const struct api_state *
             .signal_s = l->signal_s,
             .signal_ms = l->signal_ms,
             .waiting_since_ms = now_ms,
+            .starting_until_ms = now_ms + MAX((uint64_t)START_ALLOWANCE_MS, state->verdict_s * UINT64_C(1000)),
         };
         drain_if_signaled(l);
     }
     l->state = *state;
+    if (state->is_unhealthy)
+        l->starting_until_ms = 0;
     l->has_port = has_port;
     l->orphan_until_ms = 0;
     return is_restarted;
@@ -112,6 +115,8 @@ void lifecycle_orphaned(struct container_lifecycle *l, uint64_t now_ms)
 
 void lifecycle_advance(struct container_lifecycle *l, uint64_t now_ms)
 {
+    if (now_ms >= l->starting_until_ms)
+        l->starting_until_ms = 0;
     if (l->drain_until_ms == 0 || now_ms < l->drain_until_ms)
         return;
     l->drain_until_ms = 0;
@@ -161,6 +166,8 @@ uint64_t lifecycle_deadline_ms(const struct container_lifecycle *l)
         deadline_ms = l->drain_until_ms;
     if (l->orphan_until_ms != 0)
         deadline_ms = MIN(deadline_ms, l->orphan_until_ms);
+    if (l->starting_until_ms != 0)
+        deadline_ms = MIN(deadline_ms, l->starting_until_ms);
     return deadline_ms;
 }
 
@@ -169,6 +176,7 @@ struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l)
     struct lifecycle_verdict v = {
         .health = CHECK_CRITICAL,
         .is_draining = l->drain_until_ms != 0 || l->state.is_stopping,
+        .is_starting = l->starting_until_ms != 0,
     };
     if (l->state.is_paused) {
         v.output = "the container is paused";

@@ -32,13 +32,15 @@ struct container_lifecycle { /* initially zero */
     enum port_state port;
     uint64_t waiting_since_ms, probed_ms;
 
-    uint64_t orphan_until_ms; /* 0 while the engine answers */
+    uint64_t starting_until_ms; /* the end of the start allowance, or 0 once it is over */
+    uint64_t orphan_until_ms;   /* 0 while the engine answers */
 };
 
 struct lifecycle_verdict {
     enum check_status health; /* CHECK_NONE until the first probe has ended */
     const char *output;       /* a constant */
     bool is_draining;
+    bool is_starting; /* see struct source_instance */
 };
 
 /* Applies an inspection of the running container. Returns true if it has been restarted since the previous one. */
@@ -55,7 +57,7 @@ bool lifecycle_is_crash(const struct container_lifecycle *l, int exit_status, bo
 void lifecycle_probed(struct container_lifecycle *l, enum port_state result, uint64_t now_ms);
 /* Notes that the engine has stopped answering. The next inspection ends that state. */
 void lifecycle_orphaned(struct container_lifecycle *l, uint64_t now_ms);
-/* Ends a drain that has lasted too long. Call it before lifecycle_verdict. */
+/* Ends a drain or a start allowance that has lasted too long. Call it before lifecycle_verdict. */
 void lifecycle_advance(struct container_lifecycle *l, uint64_t now_ms);
 /* Returns whether the container has been without its engine for too long, and must be removed. */
 bool lifecycle_is_abandoned(const struct container_lifecycle *l, uint64_t now_ms);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "agent/container/objects.h"
+#include "agent/source.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
 
@@ -148,6 +149,22 @@ int container_translate(const struct translation_input *in, struct translation *
     int rc = labels_read(in->container, in->inherited, in->uses_compose, &l, warnings, e);
     if (rc == 0 && l.service != NULL)
         rc = translate_labels(in, &l, out, warnings, e);
+    labels_fini(&l);
+    return rc;
+}
+
+int container_translate_exited(const struct translation_input *in, struct translation *out, struct buf *warnings,
+                               struct err *e)
+{
+    static const struct endpoint host = {.address = SOURCE_HOST_ADDRESS};
+    *out = (struct translation){0};
+    struct labels l;
+    int rc = labels_read(in->container, in->inherited, in->uses_compose, &l, warnings, e);
+    if (rc == 0 && l.service != NULL) {
+        CSTR_COPY(out->service, l.service);
+        l.n_checks = 0;
+        rc = build_spec(in->container, &l, &host, NULL, &out->spec, e);
+    }
     labels_fini(&l);
     return rc;
 }

@@ -30,6 +30,9 @@ struct translation {
  * out->spec is NULL. */
 int container_translate(const struct translation_input *in, struct translation *out, struct buf *warnings,
                         struct err *e) MUST_CHECK;
+/* The same for a container that has exited, and so has no address. Its spec has the host's address and no port. */
+int container_translate_exited(const struct translation_input *in, struct translation *out, struct buf *warnings,
+                               struct err *e) MUST_CHECK;
 /* Writes the printable name of an inspected container. */
 void container_name(const json_t *container, char out[CONTAINER_NAME_MAX + 1]);
 

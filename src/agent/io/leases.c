@@ -23,12 +23,14 @@ struct agent_lease {
     struct map_node node; /* The hash is manifest_key. */
     struct lease lease;
     char service[SERVICE_NAME_MAX + 1];
-    const struct manifest_item *item; /* NULL if the instance is to be deregistered */
-    struct instance_spec *spec;       /* counted; what this agent has last wanted, or NULL */
-    uint64_t reports_hash;            /* of the reports that were last seen */
-    uint64_t refusal_hash;            /* of the error that was last logged, or 0 after a success */
-    bool is_suspect;                  /* An earlier agent has left it critical or drained. */
-    bool is_announced;                /* Its registration has been logged. */
+    const struct manifest_item *item;   /* NULL if the instance is to be deregistered */
+    struct instance_spec *spec;         /* counted; what this agent has last wanted, or NULL */
+    uint64_t reports_hash;              /* of the reports that were last seen */
+    uint64_t refusal_hash;              /* of the error that was last logged, or 0 after a success */
+    bool is_suspect;                    /* An earlier agent has left it critical or drained. */
+    bool is_announced;                  /* Its registration has been logged. */
+    bool has_unseen_crash;              /* It has crashed before its registration, which must be made up for. */
+    bool has_result[LEASE_REPORTS_MAX]; /* for each check: the server may have a result, which a failure must replace */
 
     /* For an instance that an earlier agent has left. */
     bool is_container;
@@ -93,6 +95,11 @@ static bool confirm_hold(struct leases *l, struct agent_lease *a)
     return true;
 }
 
+static void assume_results(struct agent_lease *a)
+{
+    memset(a->has_result, true, sizeof(a->has_result));
+}
+
 static void adopt(struct leases *l, const struct reply *listed)
 {
     const char *service = reply_field_text(listed, "service", "");
@@ -106,6 +113,9 @@ static void adopt(struct leases *l, const struct reply *listed)
     a->lease.has_marked_drain = ascii_has_prefix(source, SOURCE_STOPPING);
     bool is_stopping = a->lease.has_marked_drain || reply_field_is_true(listed, "stopping");
     a->is_suspect = is_stopping || strcmp(reply_field_text(listed, "state", ""), "critical") == 0;
+    bool is_starting = strcmp(reply_field_text(listed, "state", ""), "starting") == 0;
+    if (!is_starting || reply_field_list(listed, "checks")->n != 1)
+        assume_results(a);
     a->is_container = ascii_has_prefix(attribute_source_origin(source), SOURCE_CONTAINER);
     if (a->is_container && !a->is_suspect)
         start_hold(a, listed);
@@ -163,6 +173,10 @@ static void on_outcome(struct lease_client *c, struct lease *lease, enum lease_o
                        const struct reply *reply)
 {
     struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
+    if (a->has_unseen_crash && (outcome == OUTCOME_REGISTERED || outcome == OUTCOME_REFUSED)) {
+        a->has_unseen_crash = false;
+        lease->goal = LEASE_CRASHED; /* The same round then deregisters it. */
+    }
     if (outcome == OUTCOME_REGISTERED) {
         if (!a->is_announced)
             announce(a);
@@ -185,12 +199,16 @@ static void encode_register(struct lease_client *c, struct lease *lease, struct 
 
 static size_t encode_reports(struct lease_client *c, struct lease *lease, bool only_failures, struct buf *requests)
 {
-    const struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
+    struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
     size_t n = 0;
-    for (size_t k = 0; k < a->item->spec->n_checks; k++) {
+    for (size_t k = 0; a->item != NULL && k < a->item->spec->n_checks; k++) {
         struct check_report stated = a->item->reports[k].stated;
         if (stated.status == CHECK_NONE || (only_failures && stated.status != CHECK_CRITICAL))
             continue;
+        bool has_result = a->has_result[k] || a->item->spec->more->checks[k].initial != CHECK_NONE;
+        if (stated.status == CHECK_CRITICAL && a->item->is_starting && !has_result)
+            continue;
+        a->has_result[k] = true;
         char position[sizeof("65535")];
         *decimal_put(position, (uint16_t)(k + 1)) = '\0';
         stated.check = position;
@@ -208,7 +226,7 @@ static size_t encode_reports(struct lease_client *c, struct lease *lease, bool o
 
 static uint64_t hash_reports(const struct manifest_item *item)
 {
-    uint64_t hash = 0;
+    uint64_t hash = item->is_starting;
     for (size_t k = 0; k < item->spec->n_checks; k++) {
         const struct check_report *report = &item->reports[k].stated;
         hash = hash_text(cstr_or_empty(report->note), hash + report->status);
@@ -224,6 +242,8 @@ static enum lease_goal update_wanted(struct agent_lease *a)
     if (a->is_suspect && a->item->awaits_result)
         return LEASE_IDLE;
     if (a->spec == NULL || !spec_equal(a->spec, a->item->spec)) {
+        if (a->spec != NULL && !spec_same_checks(a->spec, a->item->spec))
+            assume_results(a);
         spec_unref(a->spec);
         a->spec = spec_ref(a->item->spec);
         a->lease.has_new_spec = true;
@@ -244,6 +264,8 @@ static enum lease_goal update_wanted(struct agent_lease *a)
 static enum lease_goal goal_of_unwanted(struct leases *l, struct agent_lease *a, bool is_renewal)
 {
     const struct manifest *m = l->manifest;
+    if (a->has_unseen_crash)
+        return LEASE_SERVED;            /* Without reports, it is only `starting`. */
     bool is_leftover = a->spec == NULL; /* A source that is still listing may yet want it. */
     bool awaits_engine = is_leftover && a->is_container && m->may_lack_containers;
     if (awaits_engine && is_renewal && confirm_hold(l, a))
@@ -259,7 +281,10 @@ static void forget_removed(struct leases *l)
     MAP_FOR_EACH_SAFE (struct agent_lease, a, &l->by_key, node) {
         bool has_tried_removal = a->lease.planned_goal == LEASE_REMOVED || a->lease.planned_goal == LEASE_CRASHED;
         bool is_refused = has_tried_removal && a->lease.has_failed && a->refusal_hash != 0;
-        if (a->item == NULL && (!a->lease.may_be_on_server || is_refused))
+        if (a->has_unseen_crash)
+            a->has_unseen_crash = a->item == NULL && manifest_crashes_contain(&l->manifest->crashes, a->node.hash);
+        bool is_wanted = a->item != NULL || a->has_unseen_crash;
+        if (!is_wanted && (!a->lease.may_be_on_server || is_refused))
             lease_free(l, a);
     }
 }
@@ -302,6 +327,23 @@ void leases_fini(struct leases *l)
     manifest_free(l->manifest);
 }
 
+/* Gives a lease to each instance that has come and crashed since the last round, or while no server responded. */
+static void add_unseen_crashes(struct leases *l)
+{
+    const struct manifest_crashes *crashes = &l->manifest->crashes;
+    for (; l->n_crashes_seen < crashes->n_added; l->n_crashes_seen++) {
+        const struct manifest_crash *crash = &crashes->ring[l->n_crashes_seen % MANIFEST_CRASHES_MAX];
+        if (crash->key == 0)
+            continue;
+        struct agent_lease *a = lease_get(l, crash->service, crash->spec->id);
+        if (a->item != NULL || a->lease.may_be_on_server)
+            continue;
+        spec_unref(a->spec);
+        a->spec = spec_ref(crash->spec);
+        a->has_unseen_crash = true;
+    }
+}
+
 void leases_set_manifest(struct leases *l, struct manifest *m)
 {
     MAP_FOR_EACH (struct agent_lease, a, &l->by_key, node)
@@ -310,5 +352,6 @@ void leases_set_manifest(struct leases *l, struct manifest *m)
     l->manifest = m;
     for (size_t i = 0; i < m->n; i++)
         lease_get(l, m->items[i].service, m->items[i].spec->id)->item = &m->items[i];
+    add_unseen_crashes(l);
     forget_removed(l);
 }

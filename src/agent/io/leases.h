@@ -14,6 +14,7 @@ struct leases {
     struct map by_key;
     struct manifest *manifest;           /* owned; NULL at first */
     char surveyed[AGENT_SUFFIX_LEN + 1]; /* the suffix whose instances have been listed */
+    uint64_t n_crashes_seen;             /* manifest_crashes.n_added of the previous manifest */
     uint64_t probing_ms;                 /* spent in this round */
 };
 

@@ -14,8 +14,6 @@
 #define ALERT_SLOT_BYTES   4096
 #define ALERT_RETENTION_MS (24 * 3600 * UINT64_C(1000)) /* lifetime of an evictable alert */
 
-#define START_ALLOWANCE_MS 60000 /* how long a new instance may take to become healthy */
-
 /* An instance is in a crash loop from this crash on, until CRASH_LOOP_GAP_US pass without another. */
 #define CRASH_LOOP_CRASHES 3
 #define CRASH_LOOP_GAP_US  (5 * 60 * UINT64_C(1000000))

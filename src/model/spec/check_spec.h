@@ -34,6 +34,8 @@
 #define CHECK_DEFAULT_TIMEOUT_MS   10000
 #define CHECK_SHORT_TIMEOUT_MS     2000 /* For a probe of an adaptive check whose failure can only move traffic. */
 
+#define START_ALLOWANCE_MS 60000 /* How long a new instance may take to become healthy without raising an alert. */
+
 /* Ordered by increasing severity. The worst check determines the health of the instance. */
 enum check_status { CHECK_NONE, CHECK_PASSING, CHECK_WARNING, CHECK_CRITICAL };
 

@@ -12,7 +12,7 @@ import pytest
 import hosts
 from agent_process import Agent
 from fake_engine import FLAVORS, FakeEngine
-from listing import alerts, check, listed, pairs
+from listing import alerts, listed, pairs
 from ports import free_port
 from scripted_target import ScriptedTarget
 from waiting import sometimes, wait_until
@@ -86,7 +86,7 @@ def test_life_of_a_container(host):
     assert host.listed(first)[0]["source"].startswith("container first on ")
 
     second = host.engine.run("second", WEB, health="starting")
-    host.wait_state(second, "critical")
+    host.wait_state(second, "starting")
     second.set_health("healthy")
     host.wait_served(first, second)
     first.pause()
@@ -147,12 +147,45 @@ def test_restart_resolves_a_crash(host):
     assert host.server.redis().info()["crashes_total"] == 1
 
 
+def test_a_starting_container_raises_no_alert_until_it_is_unhealthy(host):
+    host.start_agent()
+    web = host.engine.run("web", WEB, health="starting")
+    host.wait_state(web, "starting")
+    host.catch_up()
+    assert alerts(host.server, "web") == []
+    web.set_health("unhealthy")
+    wait_until(lambda: alerts(host.server, "web") == ["critical", "service_down"])
+
+
+def test_a_container_that_restarts_unseen_is_not_served_while_it_starts(host):
+    web = host.engine.run("web", WEB, health="healthy")
+    host.start_agent()
+    host.wait_served(web)
+    host.agent.stop()
+    web.exit()
+    web.health = "starting"
+    web.start()
+    host.start_agent()
+    host.wait_served()
+
+
+@every_flavor
+def test_an_exit_before_the_first_inspection_is_a_crash(host):
+    host.start_agent()
+    host.catch_up()
+    for service, code in (("job", 0), ("web", 1)):
+        with host.engine.lock:  # The inspection waits for it.
+            host.engine.run(service, {"rollcall.service": service}, listens=False).exit(code=code)
+    wait_until(lambda: alerts(host.server, "web") == ["crashed", "service_down"])
+    assert listed(host.server, "web") == [] and alerts(host.server, "job") == []
+
+
 def test_new_container_is_served_once_it_listens(host):
     host.start_agent()
     with socket.create_server((HOST, 0)) as proxy:  # Like docker-proxy, it accepts at once.
         port = proxy.getsockname()[1]
         web = host.engine.run("web", WEB, published=("0.0.0.0", port), listens=False)
-        host.wait_state(web, "critical")
+        host.wait_state(web, "starting")
         host.catch_up()
         assert host.served() == []
         web.listen()
@@ -169,10 +202,9 @@ def test_container_without_an_address_is_probed_through_the_proxy(host):
             def close_connection():  # as the proxy does while the container refuses
                 with contextlib.suppress(BlockingIOError):
                     proxy.accept()[0].close()
-                outputs = [check(host.server, "web", i["id"])[1] for i in host.listed(web)]
-                return [output for output in outputs if output and "container" in output]
+                return [i["state"] for i in host.listed(web)]
 
-            was_held = "does not accept" in wait_until(close_connection)[0]
+            was_held = wait_until(close_connection) == ["starting"]
             wait_until(lambda: (HOST, port) in host.served())
             return was_held
 
@@ -461,7 +493,7 @@ def test_check_probes_the_container_and_not_the_advertised_address(host):
         sick = host.engine.run("sick", {**WEB, "rollcall.check": f"http://:{inside.port}/200"})
         host.start_agent()
         wait_until(lambda: host.served() == [(HOST, inside.port)])
-        host.wait_state(sick, "critical")
+        host.wait_state(sick, "starting")
         assert inside.requests and not bystander.requests
 
 

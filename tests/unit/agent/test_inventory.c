@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 
 #include <cmocka.h>
 #include <string.h>
@@ -242,11 +243,21 @@ static void a_crash_is_listed_until_the_instance_returns(void **state)
 
 static void only_the_oldest_crash_is_forgotten(void **state)
 {
-    struct manifest_crashes crashes = {.next = 0};
-    for (uint64_t key = 1; key <= MANIFEST_CRASHES_MAX + 1; key++)
-        manifest_crashes_add(&crashes, key);
-    for (uint64_t key = 1; key <= MANIFEST_CRASHES_MAX + 1; key++)
-        assert_int_equal(manifest_crashes_contain(&crashes, key), key > 1);
+    struct manifest_crashes crashes = {.n_added = 0};
+    struct instance_spec *spec;
+    char service[16];
+    const struct spec_input input = {.id = "a", .address = "10.0.0.1", .port = "80"};
+    assert_int_equal(spec_new(&input, &spec_default_limits, &spec, NULL), 0);
+    for (int i = 0; i <= MANIFEST_CRASHES_MAX; i++) {
+        snprintf(service, sizeof(service), "s%d", i);
+        manifest_crashes_add(&crashes, service, spec);
+    }
+    for (int i = 0; i <= MANIFEST_CRASHES_MAX; i++) {
+        snprintf(service, sizeof(service), "s%d", i);
+        assert_int_equal(manifest_crashes_contain(&crashes, manifest_key(service, "a")), i > 0);
+    }
+    manifest_crashes_fini(&crashes);
+    spec_unref(spec);
 }
 
 /* The suffix must not change between versions, or an upgrade would replace every instance. */

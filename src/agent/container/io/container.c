@@ -19,6 +19,7 @@
 #define INSPECTIONS_MAX       8 /* at a time, so that a few locked containers do not delay the others */
 #define RETRY_MIN_MS          500U
 #define RETRY_MAX_MS          30000U
+#define EVENT_DELAY_MAX_MS    10000
 #define PODMAN_HEALTH_WAIT_MS 300 /* Podman reports a probe before it stores the result. */
 
 static void refresh(struct container *c);
@@ -110,21 +111,9 @@ static void end_run(struct container *c)
     c->lifecycle = (struct container_lifecycle){0};
 }
 
-/* Ends a run after its exit, and reports a crash as such. */
-static void end_exited_run(struct container *c, int exit_status)
-{
-    bool is_crash = lifecycle_is_crash(&c->lifecycle, exit_status, c->engine->version.is_podman, clock_mono_ms());
-    if (c->is_put && is_crash) {
-        log_event(LOG_LEVEL_INFO, "container_crashed", "container", c->name, "status", LOG_NUM(exit_status), NULL);
-        source_remove_crashed(c->table->source, c->id);
-    }
-    end_run(c);
-}
-
-static void put(struct container *c)
+static void put(struct container *c, struct lifecycle_verdict verdict)
 {
     const struct translation *t = &c->translation;
-    struct lifecycle_verdict verdict = lifecycle_verdict(&c->lifecycle);
     /* Without a result, a registration would renew whatever an earlier agent has reported. */
     if (t->spec == NULL || verdict.health == CHECK_NONE)
         return;
@@ -138,6 +127,7 @@ static void put(struct container *c)
         .health = verdict.health,
         .output = verdict.output,
         .is_draining = verdict.is_draining,
+        .is_starting = verdict.is_starting,
         .check_address = t->probe_address[0] != '\0' ? t->probe_address : NULL,
         .is_confined = true,
     };
@@ -149,7 +139,21 @@ static void put(struct container *c)
         warn_of_conflicts(c);
         c->is_put = true;
     }
+    c->is_unseen = false;
     settle(c);
+}
+
+/* Ends a run after its exit, and reports a crash as such, even if the container has not been put yet. */
+static void end_exited_run(struct container *c, int exit_status)
+{
+    bool is_crash = lifecycle_is_crash(&c->lifecycle, exit_status, c->engine->version.is_podman, clock_mono_ms());
+    if (c->is_unseen && is_crash)
+        put(c, (struct lifecycle_verdict){.health = CHECK_CRITICAL, .is_starting = true});
+    if (c->is_put && is_crash) {
+        log_event(LOG_LEVEL_INFO, "container_crashed", "container", c->name, "status", LOG_NUM(exit_status), NULL);
+        source_remove_crashed(c->table->source, c->id);
+    }
+    end_run(c);
 }
 
 static void remove_container(struct container *c)
@@ -201,7 +205,7 @@ static void arm_timer(struct container *c)
 static void refresh(struct container *c)
 {
     lifecycle_advance(&c->lifecycle, clock_mono_ms());
-    put(c);
+    put(c, lifecycle_verdict(&c->lifecycle));
     arm_timer(c);
 }
 
@@ -239,7 +243,8 @@ static void translate(struct container *c, const struct inspection *i)
     struct buf warnings = {0};
     struct err e;
     spec_unref(c->translation.spec);
-    int rc = container_translate(&in, &c->translation, &warnings, &e);
+    int rc = c->state.is_running ? container_translate(&in, &c->translation, &warnings, &e)
+                                 : container_translate_exited(&in, &c->translation, &warnings, &e);
     report(c, buf_cstr(&warnings), rc != 0 ? e.text : NULL);
     buf_fini(&warnings);
 }
@@ -276,10 +281,13 @@ static bool apply(struct container *c, const struct inspection *i)
         apply_running(c, i);
         return true;
     }
+    if (c->is_unseen && i->may_have_crashed)
+        translate(c, i);
     if (c->state.is_removing && !c->state.is_auto_removed)
         end_run(c);
     else
         end_exited_run(c, c->state.exit_status);
+    c->is_unseen = false;
     settle(c);
     return c->state.is_restarting; /* A container that keeps crashing then reports its labels only once. */
 }
@@ -335,6 +343,7 @@ static void start_inspection(struct container *c)
         .engine = c->engine,
         .uses_compose = t->options.compose,
         .needs_image = !t->options.image_labels && c->inherited == NULL,
+        .may_have_crashed = c->is_unseen,
         .done = on_inspected,
     };
     inspection_start(&c->inspection, c->id);
@@ -384,7 +393,11 @@ void container_handle_event(struct container *c, const struct api_event *event)
         arm_timer(c);
         return;
     }
-    if (event->action == API_SIGNALED) {
+    if (event->action == API_STARTED) {
+        bool is_replayed = clock_mono_ms() - time_of(event) > EVENT_DELAY_MAX_MS;
+        c->is_unseen = !c->is_put && !is_replayed;
+    } else if (event->action == API_SIGNALED) {
+        c->is_unseen = false;
         lifecycle_signaled(&c->lifecycle, event, time_of(event));
     } else if (event->action == API_EXITED && lifecycle_is_current(&c->lifecycle, event->time_s)) {
         /* A killed container is drained already. Only an inspection tells `docker kill` from `docker rm --force`. */

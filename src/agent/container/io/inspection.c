@@ -30,7 +30,8 @@ static void fetch(struct inspection *i, const char *id)
 static const char *choose_next(struct inspection *i)
 {
     json_t *labels = object_child(i->container, "Config", "Labels");
-    if (!api_read_state(i->container).is_running || !labels_are_relevant(labels, i->uses_compose))
+    bool is_wanted = i->may_have_crashed || api_read_state(i->container).is_running;
+    if (!is_wanted || !labels_are_relevant(labels, i->uses_compose))
         return NULL;
     if (i->needs_image && i->inherited == NULL) {
         i->subject = INSPECT_IMAGE;

@@ -16,6 +16,7 @@ struct inspection {
     struct engine_link *engine;
     bool uses_compose;
     bool needs_image;
+    bool may_have_crashed; /* The container is treated as if it were running. */
     inspection_done_fn *done;
 
     /* The results. The last two are NULL unless they are needed, and the container runs and has relevant labels. */

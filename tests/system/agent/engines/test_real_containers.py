@@ -10,7 +10,8 @@ import time
 
 import pytest
 
-from application_host import ADMIN_TOKEN, ENGINES, HOST_ADDRESS, SERVER_ADDRESS, ApplicationHost, repeating
+from application_host import (ADMIN_TOKEN, ENGINES, HOST_ADDRESS, HTTPD, IMAGE, SERVER_ADDRESS, ApplicationHost,
+                              repeating)
 from deaf_socket import DeafSocket
 from engine_host import SOCKETS
 from waiting import TIMEOUT_S, sometimes, stays, wait_until
@@ -219,6 +220,50 @@ def test_a_crash_loop_keeps_its_alert(host):
     assert crashes()[-1].endswith(", 3 times in a row")
     wait_until(lambda: host.served("web"))
     assert "it is in a crash loop" in host.rollcall("explain", "web")
+
+
+@pytest.mark.seconds(180)
+def test_good_deployments_raise_no_alert(host):
+    """Without an event, no notifier sends anything, whatever its group_wait."""
+    slowly = f"sh -c 'sleep 2; touch /well; exec {HTTPD}'"
+    patient = f"{WEB} {HEALTHCHECK} --health-start-period 30s"
+    variants = [(WEB, HTTPD), (WEB, slowly), (f"{WEB} -l rollcall.check=http://:80/index.html", slowly)]
+    if host.engine == "docker":  # Without systemd, Podman does not run a HEALTHCHECK by itself.
+        variants.append((patient, slowly))
+    stop = "stop -t 0" if host.engine == "docker" else "rm -f -t 0"
+    host.wait_served(host.start_container("web0"))
+    for number in range(1, 21):
+        stops_first = number % 3 == 0
+        if stops_first:
+            host.cli(f"{stop} web{number - 1}")
+        new = host.start_container(f"web{number}", *variants[number % len(variants)])
+        if not stops_first:
+            wait_until(lambda: new in host.served("web"))
+            host.cli(f"{stop} web{number - 1}")
+        host.wait_served(new)
+    assert host.rows("EVENTS") == []
+
+
+@pytest.mark.seconds(180)
+def test_bad_deployments_each_page(host):
+    deployments = {
+        "web-exits": ("", "sh -c 'exit 1'"),
+        "web-loops": ("--restart always", "sh -c 'sleep 0.3; exit 1'"),
+        "web-unhealthy": (HEALTHCHECK, HTTPD),
+        "web-deaf": ("", "sleep 1000"),
+        "web-wrong": ("-l rollcall.check=http://:80/missing", HTTPD),
+    }
+    for service, (options, command) in deployments.items():
+        labels = f"-l rollcall.service={service} --expose 80"
+        host.wait_served(host.start_container(f"{service}-old", labels), name=service)
+        host.cli(f"rm -f {service}-old" if host.engine == "docker" else f"rm -f -t 0 {service}-old")
+        host.cli(f"run -d --name {service} --cgroup-parent={host.cgroup} {labels} {options} {IMAGE} {command}")
+
+    def pages():
+        return [event["service"] for event in host.rows("EVENTS", "COUNT", 1000) if event["severity"] == "critical"]
+
+    wait_until(lambda: set(pages()) == set(deployments), 150, what="each service is down")
+    assert sorted(pages()) == sorted(deployments)
 
 
 def test_a_killed_container_leaves_dns_at_once(host):

@@ -51,7 +51,28 @@ static void test_port_must_open_first(void **state)
     lifecycle_probed(&l, PORT_OPEN, T0_MS + 905000);
     assert_int_equal(lifecycle_verdict(&l).health, CHECK_PASSING);
     assert_int_equal(lifecycle_next_probe_ms(&l), LIFECYCLE_NEVER);
+    lifecycle_advance(&l, T0_MS + 905000);
     assert_int_equal(lifecycle_deadline_ms(&l), LIFECYCLE_NEVER);
+}
+
+static void test_start_allowance(void **state)
+{
+    struct container_lifecycle l = inspected(CHECK_NONE);
+    assert_int_equal(lifecycle_deadline_ms(&l), T0_MS + 60000);
+    lifecycle_advance(&l, T0_MS + 59999);
+    assert_true(lifecycle_verdict(&l).is_starting);
+    lifecycle_advance(&l, T0_MS + 60000);
+    assert_false(lifecycle_verdict(&l).is_starting);
+
+    struct api_state restarted = running;
+    restarted.started_s++;
+    restarted.health = CHECK_CRITICAL;
+    restarted.verdict_s = 300;
+    assert_true(lifecycle_inspected(&l, &restarted, true, T0_MS));
+    assert_int_equal(lifecycle_deadline_ms(&l), T0_MS + 300000);
+    restarted.is_unhealthy = true;
+    assert_false(lifecycle_inspected(&l, &restarted, true, T0_MS));
+    assert_false(lifecycle_verdict(&l).is_starting);
 }
 
 static void test_port_that_cannot_be_probed_does_not_matter(void **state)
@@ -150,6 +171,7 @@ static void test_port_stands_in_for_the_engine(void **state)
     lifecycle_probed(&l, PORT_UNREACHABLE, T0_MS + 51000);
     lifecycle_orphaned(&l, T0_MS + 52000);
     assert_int_equal(lifecycle_verdict(&l).health, CHECK_CRITICAL);
+    lifecycle_advance(&l, T0_MS + START_ALLOWANCE_MS);
     assert_int_equal(lifecycle_deadline_ms(&l), T0_MS + 110000);
     assert_false(lifecycle_is_abandoned(&l, T0_MS + 109999));
     assert_true(lifecycle_is_abandoned(&l, T0_MS + 110000));
@@ -197,6 +219,7 @@ int main(void)
         cmocka_unit_test(test_survivor_returns_when_its_port_is_open),
         cmocka_unit_test(test_signal_belongs_to_one_run),
         cmocka_unit_test(test_port_stands_in_for_the_engine),
+        cmocka_unit_test(test_start_allowance),
         cmocka_unit_test(test_stop_is_no_crash),
         cmocka_unit_test(test_sigkill_under_podman_needs_a_recent_event),
     };
