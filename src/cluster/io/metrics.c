@@ -11,7 +11,7 @@ struct cluster_values {
     struct cluster_status status;
     struct peers_counts peers;
     const char *name, *error, *compaction_error, *partition;
-    uint64_t revision, lag, quota, compact_s, nodes, live_nodes, members;
+    uint64_t revision, lag, quota, compact_s, nodes, live_nodes, members, failing_members;
     bool is_ready;
 };
 
@@ -59,6 +59,8 @@ static const struct metric rows[] = {
     {NULL, "rollcall_cluster_nodes", "Live cluster nodes.", AT(live_nodes)},
     {"member<n>", NULL, "One line per etcd member, with its endpoint, version, size and status.", .emit = emit_members},
     {"members", NULL, "Known etcd members.", AT(members)},
+    {"members_failing", "rollcall_cluster_etcd_members_failing", "etcd members that did not respond to the last poll.",
+     AT(failing_members)},
     {"cluster_writes", NULL, "Changes written to etcd.", AT(status.counts.writes)},
     {"cluster_transactions", NULL, "Write transactions, each with one or more changes.",
      AT(status.counts.transactions)},
@@ -98,7 +100,8 @@ void node_collect(const struct local_node *n, struct metric_sink *sink)
             v.live_nodes++;
     }
     struct cluster_member member;
-    while (cluster_member_at(n->cluster, v.members, &member))
-        v.members++;
+    for (; cluster_member_at(n->cluster, v.members, &member); v.members++)
+        if (member.error[0] != '\0')
+            v.failing_members++;
     metrics_emit(sink, &cluster_metrics, &v);
 }

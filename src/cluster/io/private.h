@@ -26,6 +26,7 @@ struct outage_reporter {
      * the current search, and those of the node that is being probed. */
     uint64_t own, covered, probed;
     uint64_t probe_ms;              /* Earliest time of the next probe, on the monotonic clock. */
+    uint64_t members_ms;            /* Until then, the errors of etcd members may date from an outage. */
     char after[HOST_NAME_SIZE + 1]; /* Sort key of the last node probed. The search continues after it. */
 };
 

@@ -16,6 +16,7 @@
 #define SUBJECT_MAX       256
 #define PROBE_TIMEOUT_MS  2000
 #define PROBE_INTERVAL_MS 10000
+#define MEMBER_POLL_MS    15000 /* Within this time, the status of every etcd member has been polled again. */
 
 /* Writes a key that sorts nodes in election order: the leader first, then by name. */
 static void sort_key(const struct cluster_node *node, char out[HOST_NAME_SIZE + 1])
@@ -136,6 +137,28 @@ static void check_quota(struct local_node *n)
     alerting_report(n->late.alerting, &condition);
 }
 
+/* Raises an alert while some etcd members respond and others do not. If none does, that is an outage. */
+static void check_members(struct local_node *n)
+{
+    struct condition condition = {.subject = "etcd members", .severity = SEVERITY_WARNING, .is_cluster_wide = true};
+    struct cluster_member member;
+    char reason[2 * SUBJECT_MAX];
+    bool has_working = false;
+    if (n->time->mono_ms < n->reporter.members_ms)
+        return;
+    for (size_t i = 0; cluster_member_at(n->cluster, i, &member); i++) {
+        if (member.error[0] == '\0') {
+            has_working = true;
+            continue;
+        }
+        snprintf(reason, sizeof(reason), "%s does not respond, so another failure may cost the quorum: %.200s",
+                 member.endpoint, member.error);
+        condition.reason = reason;
+    }
+    if (has_working)
+        alerting_report(n->late.alerting, &condition);
+}
+
 /* Raises an alert if this node leads and cannot compact etcd. Otherwise resolves it, by reporting no reason. */
 static void check_compaction(struct local_node *n, const struct cluster_status *status)
 {
@@ -196,11 +219,13 @@ void node_self_check(struct local_node *n)
     cluster_status(n->cluster, &status);
     check_partition(n, &status);
     if (status.is_stale || status.is_full) {
+        n->reporter.members_ms = n->time->mono_ms + MEMBER_POLL_MS;
         report_outage(n, &status);
         return;
     }
     alerting_report(n->late.alerting, &(struct condition){.subject = CONDITION_ETCD, .severity = SEVERITY_CRITICAL});
     check_nodes(n);
+    check_members(n);
     check_quota(n);
     check_compaction(n, &status);
 }

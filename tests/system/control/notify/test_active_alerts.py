@@ -1,6 +1,8 @@
 """Every node agrees on what is wrong now. tests/unit/control/notify/test_rules.c has the rules themselves."""
 
-from listing import alerts
+import pytest
+
+from listing import alerts, pairs
 from waiting import wait_until
 
 
@@ -10,3 +12,15 @@ def test_min_instances_begins_with_an_allowance_and_a_replacement_ends_an_outage
     s.call("DEREGISTER", "web", "old", "CRASHED")
     s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "new")
     wait_until(lambda: alerts(s, "web") == ["crashed", "service_down", "removed", "service_up"])
+
+
+@pytest.mark.extended
+def test_a_dead_etcd_member_is_a_warning(cluster):
+    c = cluster(nodes=1, members=3)
+
+    def events():
+        return [(e["event"], e["severity"]) for e in map(pairs, c[0].call("EVENTS")) if e["id"] == "etcd members"]
+
+    c.etcd.members[2].kill()
+    wait_until(lambda: events() == [("degraded", "warning")], 30)
+    assert c[0].redis().info("cluster")["members_failing"] == 1
