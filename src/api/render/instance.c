@@ -4,6 +4,7 @@
 #include "model/registry/cluster/host.h"
 #include "model/registry/override/override.h"
 #include "api/render/render.h"
+#include "control/notify/alerts.h"
 #include "nameserver/hostnames/instances.h"
 #include "model/spec/spec_text.h"
 
@@ -140,8 +141,8 @@ static void write_resolution(struct writer *w, const struct render_context *cont
         writer_text(w, "incomplete", limit);
 }
 
-/* Writes the fields that appear only if they apply: an override, a host drain, an overdue check, and the addresses of a
- * host name. */
+/* Writes the fields that appear only if they apply: an override, a host drain, the cause of a failure, an overdue
+ * check, and the addresses of a host name. */
 static void write_rare_fields(struct writer *w, const struct render_context *context, const struct instance *i)
 {
     char reason[CHECKS_REASON_MAX];
@@ -154,6 +155,9 @@ static void write_rare_fields(struct writer *w, const struct render_context *con
         writer_bool(w, "stopping", true);
     if (i->is_host_drained)
         writer_text(w, "host_drain", instance_drain_reason(i));
+    const char *cause = alert_failure_reason(context->alerts, i);
+    if (cause[0] != '\0')
+        writer_text(w, "cause", cause);
     if (instance_is_overdue(i))
         writer_text(w, "overdue", checks_reason(i->checks, reason));
     if (instance_has_lost_address(i, i->spec))

@@ -466,6 +466,8 @@ const struct alert_event *alert_of_state(const struct alert_tracker *tracker, co
 
 const char *alert_failure_reason(const struct alert_tracker *tracker, const struct instance *i)
 {
+    if (i->state != STATE_CRITICAL && i->state != STATE_HELD)
+        return "";
     const struct allowance *allowance = allowance_find(&tracker->allowances, i->service, i);
     const struct alert_event *latest = alert_of_state(tracker, i);
     if (allowance != NULL)

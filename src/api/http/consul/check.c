@@ -2,6 +2,7 @@
  * excluding an instance from DNS (draining, flap suppression, lease expiry) therefore appears as an extra critical
  * check. */
 #include "api/http/consul/consul.h"
+#include "control/notify/alerts.h"
 
 #include <stdio.h>
 
@@ -61,6 +62,7 @@ static void fill_real(const struct instance *i, uint16_t k, struct consul_check 
     out->status = status_at(i, k);
     out->output = output_at(i, k);
     out->public_len = k < instance_n_checks(i) ? i->checks->states[k].public_len : 0;
+    out->is_remote = k >= instance_n_checks(i) && spec_external_status(i->spec, k) == CHECK_NONE;
     out->notes = cstr_or_empty(notes);
     out->type = consul_type_name(http_check_spec(i, k)->type);
 }
@@ -83,6 +85,7 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
     }
     if (i->is_host_drained)
         out->notes = instance_drain_reason(i);
+    out->is_remote = false;
     out->status = CHECK_CRITICAL;
     out->output = instance_state_name(i->state);
     out->public_len = strlen(out->output);
@@ -149,6 +152,8 @@ void consul_write_check(struct json *j, const char *key, const struct http_call 
     struct consul_check shown = *c;
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
         shown.output = check_output_public(c->output, c->public_len, output);
+    if (c->is_remote && c->status == CHECK_CRITICAL)
+        shown.output = alert_failure_reason(call->server->alert_events, i);
     if (key != NULL)
         json_name(j, key);
     json_open(j, NULL, '{');

@@ -100,6 +100,7 @@ struct consul_check {
     enum check_status status;
     const char *notes, *output, *type;
     size_t public_len; /* of `output`; see struct check_output */
+    bool is_remote;    /* Another node runs the check, so this one has no output. */
 };
 /* Gets check `k` (zero-based), including a synthetic one for states such as draining. Returns false past the end. */
 bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *out);

@@ -48,6 +48,7 @@ static const struct api_member instance[] = {
     {"override_weight override_priority", "optional uint16", "The value in effect under an override."},
     {"stopping", "optional boolean", "True if only the instance's client has drained it."},
     {"host_drain", "optional string", "The reason for the drain of the host."},
+    {"cause", "optional string", "Why the instance became critical or held. It is the same at every node."},
     {"overdue", "optional string", "A message while renew_timeout makes the instance critical."},
     {"address_lost", "optional string", "A message while the node lacks the instance's address."},
     {"resolved", "optional array of string", "The addresses of the host name."},

@@ -70,16 +70,23 @@ function new_row() {
 }
 
 // A check with a tag is not shown as critical, because failing is its normal state on a standby.
-function check_summary(c, tags) {
+function check_summary(c, {tags, state, owner}) {
   if (c.tag && tags.includes(c.tag)) return {state: "passing", word: `tagged ${c.tag}`}
   if (c.tag) return {state: "none", word: `not tagged ${c.tag}`}
+  if (c.status === "none" && state !== "starting" && owner) return {state: "none", word: `checked by ${owner}`}
   return {state: c.status, word: c.status === "none" ? "no result yet" : c.status}
 }
 
-function check_line(c, tags) {
-  const {state, word} = check_summary(c, tags)
+function check_line(c, i) {
+  const {state, word} = check_summary(c, i)
   return h("p", {"data-state": state}, h("code", {}, c.check.split(" ")[0]), " ", h("span", {class: "word"}, word),
            c.output ? h("span", {class: "output"}, c.output) : null)
+}
+
+// The checks do not show a missed renewal, or the results of another node.
+function cause_lines(i) {
+  const is_explained = i.checks.some((c) => c.status === "critical" && !c.tag)
+  return i.cause && !is_explained ? [h("p", {"data-state": "critical"}, h("span", {class: "output"}, i.cause))] : []
 }
 
 function draw_lease(row) {
@@ -135,8 +142,8 @@ function share_text(i) {
 }
 
 function fill(row, i) {
-  const before = JSON.stringify([row.instance?.tags, row.instance?.checks.map((c) => [c.check, c.status, c.output])])
-  const now = JSON.stringify([i.tags, i.checks.map((c) => [c.check, c.status, c.output])])
+  const digest = (x) => JSON.stringify([x.tags, x.state, x.owner, x.cause, x.checks.map((c) => [c.check, c.status, c.output])])
+  const has_changed = !row.instance || digest(row.instance) !== digest(i)
   row.instance = i
   const is_unresolved = i.reason === "unresolved"
   row.element.dataset.state = is_unresolved ? "critical" : i.state
@@ -153,9 +160,9 @@ function fill(row, i) {
   row.drain.setAttribute("aria-label", `${i.draining ? "Undrain" : "Drain"} ${i.id}`)
   row.deregister.setAttribute("aria-label", `Deregister ${i.id}`)
   row.deregister.disabled = Boolean(i.file)
-  if (before !== now) {
+  if (has_changed) {
     row.tags.replaceChildren(...i.tags.map((t) => h("span", {}, t)))
-    row.checks.replaceChildren(...i.checks.map((c) => check_line(c, i.tags)))
+    row.checks.replaceChildren(...i.checks.map((c) => check_line(c, i)), ...cause_lines(i))
   }
   draw_lease(row)
 }

@@ -1,8 +1,11 @@
 """Every node agrees on what is wrong now. tests/unit/control/notify/test_rules.c has the rules themselves."""
 
+import json
+import urllib.request
+
 import pytest
 
-from listing import alerts, pairs
+from listing import alerts, listed, pairs
 from waiting import wait_until
 
 
@@ -24,3 +27,16 @@ def test_a_dead_etcd_member_is_a_warning(cluster):
     c.etcd.members[2].kill()
     wait_until(lambda: events() == [("degraded", "warning")], 30)
     assert c[0].redis().info("cluster")["members_failing"] == 1
+
+
+def test_every_node_shows_the_same_cause(cluster):
+    c = cluster(nodes=2, options={"http.listen": "127.0.0.1:0"})
+    for id, statuses in (("new", ["CRITICAL"]), ("old", ["PASSING", "CRITICAL"]), ("starting", [])):
+        c[0].call("REGISTER", "web", "10.0.0.1", 80, "ID", id, "TTL", "1h", "CHECK", "ttl 1h")
+        for status in statuses:
+            c[0].call("REPORT", "web", id, status, "disk full")
+    expected = [("critical", "ttl 1h: disk full")] * 2 + [("starting", None)]
+    for node in c:
+        wait_until(lambda: [(i["state"], i.get("cause")) for i in listed(node, "web")] == expected)
+        with urllib.request.urlopen(f"http://{node.http}/v1/health/checks/web") as response:
+            assert ["disk full" in check["Output"] for check in json.load(response)] == [True, True, False]
