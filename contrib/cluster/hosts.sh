@@ -412,13 +412,17 @@ remove_known_host() { # after find_host
     [ "$known_role" != server ] || step "update this host's list of servers" follow_servers
 }
 
-# Prints SERVICE ID for each instance that the host's token has registered under a lease.
+# Prints SERVICE ID for each instance that the host's token has registered under a lease, or that is gone and
+# still has an alert. Deregistering such an instance ends the alert.
 list_leases() { # NAME
     local names services
     names=$(as_admin ls --json | jq -r '.[].name')
     mapfile -t services < <(grep . <<<"$names")
-    list_instances as_admin "${services[@]}" | jq -r --arg token "host-$1" '
-        select(.lease_ms > 0 and (.author // "" | test(":\($token)(\\.node)?$"))) | "\(.service) \(.id)"'
+    {
+        as_admin alerts --json 2>/dev/null | jq '.[]' || : # A server of release 1.0 lacks the command.
+        list_instances as_admin "${services[@]}"
+    } | jq -r --arg token "host-$1" '
+        select((.lease_ms > 0 or .gone) and (.author // "" | test(":\($token)(\\.node)?$"))) | "\(.service) \(.id)"'
 }
 
 # The leases would expire and raise alerts. While the token is valid, an agent would register the instances again.

@@ -8,6 +8,7 @@ libcli_a_SOURCES = \
 	src/cli/cli.h \
 	src/cli/cluster_status.c \
 	src/cli/cluster_status.h \
+	src/cli/cmd/alerts.c \
 	src/cli/cmd/backup.c \
 	src/cli/cmd/config.c \
 	src/cli/cmd/config_file.c \

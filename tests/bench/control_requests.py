@@ -13,6 +13,7 @@ COMMANDS = (
     "LIST", "LIST web", "LIST web SECRETS CONSISTENT", "EXPLAIN", "EXPLAIN wbe", "NODES",
     "REGIONS web", "WATCH", "WATCH web", "WATCH * AUDIT FROM 1", "SUBSCRIBE web", "UNSUBSCRIBE", "PSUBSCRIBE *",
     "PUNSUBSCRIBE", "NOTIFY", "EVENTS COUNT 100000", "AUDIT", "AUDIT COUNT 100000", "QUERIES *", "QUERIES * TOP",
+    "ALERTS", "ALERTS DISMISS web",
     "SILENCE web 1h", "SILENCE", "PING", "AUTH token", "HELLO 3", "INFO", "HELP", "QUIT", "ECHO x", "RESET",
     "CLIENT ID", "SELECT 0", "CONFIG GET *", "COMMAND DOCS", "NODE 1 n2 token", "PEER 1 RENEW web i0", "FLUSH",
     "SHARED", "AGENT qblyb9kf", "FORGET n2", "TOKEN LIST", "TOKEN CLIENTS")
@@ -46,6 +47,7 @@ WRITES = (
     ("PUT /v1/catalog/deregister", {"Node": "e"}), ("PUT /v1/instances/web/i0?drain=yes", None),
     ("PUT /v1/instances/web/i0?drain=no", None), ("DELETE /v1/instances/web/none", None),
     ("PUT /v1/hosts/10.0.0.1?drain=yes", None), ("PUT /v1/hosts/10.0.0.1?drain=no", None),
+    ("DELETE /v1/alerts/web", None),
     ("PUT /v1/silences/web?duration=1h", None), ("POST /v3/discovery:endpoints", {"resource_names": ["web"]}))
 
 HTTP = (*((f"GET {target}", "") for target in READS),

@@ -1,8 +1,51 @@
-/* Describes silences and notifiers. */
+/* Describes active alerts, silences and notifiers. */
+#include "base/text/cstr.h"
+#include "control/notify/alert_json.h"
+#include "control/notify/alerts.h"
 #include "control/notify/notify.h"
+#include "model/spec/author.h"
 #include "api/render/render.h"
 
 #define US_PER_MS 1000
+
+static void write_alert(struct writer *w, const struct render_context *context, const struct alert *alert)
+{
+    const struct alert_event *event = &alert->newest->event;
+    uint64_t now_us = context->time->wall_us;
+
+    writer_open_map(w, NULL);
+    alert_event_write(w, event);
+    writer_number(w, "age_ms", now_us > alert->began_us ? (now_us - alert->began_us) / US_PER_MS : 0);
+    writer_bool(w, "gone", alert_is_loss(context->alerts, alert));
+    writer_bool(w, "silenced", alert->is_silenced);
+    writer_text(w, "author", event->spec != NULL ? spec_author(event->spec) : NULL);
+    writer_close_map(w);
+}
+
+static bool is_shown(const struct render_context *context, const struct alert *alert, const char *pattern)
+{
+    const char *service = alert->newest->event.service;
+    return alert_is_active(alert) && notify_matches(pattern, cstr_or_empty(service)) &&
+           access_allows(context->client, RIGHT_READ, service);
+}
+
+void render_alerts(struct writer *w, const char *key, const struct render_context *context, const char *pattern,
+                   size_t max)
+{
+    size_t n_written = 0;
+
+    writer_open_array(w, key);
+    for (int severity = SEVERITY_CRITICAL; severity >= SEVERITY_INFO; severity--) {
+        const struct alert *alert = NULL;
+        while (n_written < max && (alert = alert_tracker_next(context->alerts, alert)) != NULL) {
+            if ((int)alert->severity == severity && is_shown(context, alert, pattern)) {
+                write_alert(w, context, alert);
+                n_written++;
+            }
+        }
+    }
+    writer_close_array(w);
+}
 
 static void write_silence(struct writer *w, const struct notify_silence *silence, uint64_t now_us)
 {

@@ -78,6 +78,9 @@ void render_nodes(struct writer *w, const char *key, const struct node_list *nod
 
 /* Writes an array of the silences that the client may read. */
 void render_silences(struct writer *w, const char *key, const struct render_context *context);
+/* Writes an array of up to `max` active, readable alerts, the critical ones first. `pattern` selects their services. */
+void render_alerts(struct writer *w, const char *key, const struct render_context *context, const char *pattern,
+                   size_t max);
 /* Writes an array with the delivery status of each notifier. */
 void render_notifiers(struct writer *w, const struct render_context *context);
 

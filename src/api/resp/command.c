@@ -77,6 +77,8 @@ static const struct command table[] = {
      "like EVENTS, but also lists the changes that clients made", command_events},
     {"QUERIES", 2, 5, RIGHT_CUSTOM, 0, "<service>|<domain>|* [TOP] [CURSOR cursor]",
      "reads this server's DNS query log, or its rankings", command_queries},
+    {"ALERTS", 1, 4, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "[LIST|DISMISS <service>|<pattern> [<id>]]",
+     "lists the active alerts; DISMISS ends those of instances that are gone", command_alerts},
     {"SILENCE", 1, 4, RIGHT_CUSTOM, 0, "[<service>|<pattern> <duration> [note]]",
      "silences a service's alerts; a duration of 0 ends the silence; without arguments, lists silences",
      command_silence},

@@ -1,4 +1,5 @@
-/* EVENTS and AUDIT list the history, QUERIES reads the query log, and SILENCE suppresses notifications for a time. */
+/* EVENTS and AUDIT list the history, QUERIES reads the query log, ALERTS lists or dismisses active alerts, and SILENCE
+ * suppresses notifications for a time. */
 #include "control/notify/notify.h"
 #include "api/resp/command_private.h"
 #include "api/resp/listing.h"
@@ -6,6 +7,7 @@
 #include "nameserver/querylog/querylog.h"
 
 #define DEFAULT_COUNT 100 /* number of events returned if COUNT is omitted */
+#define ALERTS_LISTED 1000
 
 /* ── EVENTS ── */
 
@@ -58,6 +60,45 @@ enum command_outcome command_queries(struct command_call *call)
     }
     if (querylog_poll(s->querylog, &request, resp_backend_init(&backend, &call->reply), &e) != 0)
         return command_fail_err(call, &e);
+    return COMMAND_REPLIED;
+}
+
+/* ── ALERTS ── */
+
+static enum command_outcome dismiss_alerts(struct command_call *call)
+{
+    const struct command_server *s = call->server;
+    const struct dismissal_request request = {.service = call->argv[2].text,
+                                              .instance = call->argc == 4 ? call->argv[3].text : NULL,
+                                              .client = &call->client->access};
+    struct err e;
+
+    if (!command_authorize(call, RIGHT_WRITE, request.service))
+        return COMMAND_REPLIED;
+    int rc = notify_request_dismissal(s->notify, s->registry, &request, s->time, &call->event, &e);
+    if (rc == 0)
+        return COMMAND_EVENT;
+    if (rc != ERR_NOTFOUND)
+        return command_fail_err(call, &e);
+    resp_int(&call->reply, 0);
+    return COMMAND_REPLIED;
+}
+
+/* ALERTS [LIST <pattern> | DISMISS <pattern> [<id>|<address>]]. DISMISS replies whether any alert has matched. */
+enum command_outcome command_alerts(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+    struct resp_backend backend;
+
+    if (call->argc >= 3 && command_is(&call->argv[1], "DISMISS"))
+        return dismiss_alerts(call);
+    bool has_pattern = call->argc == 3 && command_is(&call->argv[1], "LIST");
+    if (call->argc > 1 && !has_pattern)
+        return command_bad_arg(call, 1, "LIST or DISMISS, followed by a service or a pattern");
+    if (has_pattern && call->argv[2].len > SERVICE_NAME_MAX)
+        return command_bad_arg(call, 2, "a service or a pattern");
+    const char *pattern = has_pattern ? call->argv[2].text : "*";
+    render_alerts(resp_backend_init(&backend, &call->reply), NULL, &context, pattern, ALERTS_LISTED);
     return COMMAND_REPLIED;
 }
 

@@ -29,6 +29,9 @@ void command_reply(enum event_type type, const struct effect *reply, struct resp
     case EVENT_DEREGISTER:
         resp_int(w, reply->u.reply.removed);
         break;
+    case EVENT_DISMISS:
+        resp_int(w, 1);
+        break;
     case EVENT_DRAIN:
     case EVENT_OVERRIDE:
         /* The reply is 1 if an override was removed, and otherwise the seconds until it is safe to stop. */

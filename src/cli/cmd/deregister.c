@@ -1,5 +1,6 @@
 /* rollcall deregister: removes an instance. It also succeeds if the instance is not registered. */
 #include <stdio.h>
+#include <string.h>
 
 #include "cli/cmd/table.h"
 #include "cli/input/instance.h"
@@ -11,17 +12,42 @@ const struct arg_row deregister_options[] = {
     {0, 0, NULL, NULL, NULL},
 };
 
+/* Ends the alert of an instance that is already gone. Returns false if it has none, or if the server cannot do that. */
+static bool dismiss_alert(const struct cli *cli, const struct instance_operand *instance)
+{
+    struct reply r;
+    struct err e;
+    const char *subject = instance->has_id ? instance->id : instance->address;
+    const char *const argv[] = {"ALERTS", "DISMISS", instance->service, subject};
+    if (strcmp(subject, "*") == 0)
+        return false;
+    struct client c;
+    client_init(&c, &cli->client);
+    int rc = client_open(&c, &e);
+    if (rc == 0)
+        rc = client_call(&c, argv, 4, &r, &e);
+    client_close(&c);
+    if (rc != 0)
+        return false;
+    bool is_dismissed = r.type == REPLY_NUMBER && r.number != 0;
+    reply_fini(&r);
+    return is_dismissed;
+}
+
 static int print_result(const struct cli *cli, const struct instance_operand *instance, bool is_removed)
 {
+    bool is_dismissed = !is_removed && dismiss_alert(cli, instance);
     if (cli->is_json)
         printf("{\"removed\":%s}\n", is_removed ? "true" : "false");
     else if (is_removed)
         printf("deregistered\n");
+    else if (is_dismissed)
+        printf("the instance was already gone; its alert has ended\n");
     else if (instance->has_id)
         printf("instance %s of service %s was not registered\n", instance->id, instance->service);
     else
         printf("no matching instance was registered at %s\n", instance->address);
-    if (!is_removed && !cli->is_json)
+    if (!is_removed && !is_dismissed && !cli->is_json)
         fputs("rollcall: run `rollcall ls SERVICE` to list the instances\n", stderr);
     return CLI_OK;
 }

@@ -182,6 +182,15 @@ const struct cli_command cli_commands[] = {
     },
     {
         .heading = "manage alerts",
+        .name = "alerts",
+        .usage = "[SERVICE] | dismiss [SERVICE [ID|ADDRESS]]",
+        .summary = "list the active alerts, or dismiss those of instances that are gone",
+        .details = "SERVICE may be a pattern such as 'db-*'. A dismissal applies on all nodes. It also ends the alert\n"
+                   "of a service that is down only because these instances are gone.\n",
+        .example = "dismiss web",
+        .run = cli_cmd_alerts,
+    },
+    {
         .name = "silence",
         .usage = "[[--note TEXT] SERVICE DURATION]",
         .summary = "silence the alerts of a service temporarily, or list active silences",

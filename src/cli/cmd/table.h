@@ -29,6 +29,8 @@ int cli_cmd_watch(struct cli *cli, struct args *a);
 int cli_cmd_events(struct cli *cli, struct args *a);
 /* Streams the DNS queries that the cluster receives or, with --top, ranks their names and clients. */
 int cli_cmd_queries(struct cli *cli, struct args *a);
+/* Lists the active alerts, or dismisses those of instances that are gone. */
+int cli_cmd_alerts(struct cli *cli, struct args *a);
 /* Silences a service's alerts for a duration or, without operands, lists the silences. */
 int cli_cmd_silence(struct cli *cli, struct args *a);
 /* Runs a program, and keeps it registered until it exits. Returns the program's exit status, or CLI_OK if a requested

@@ -25,7 +25,7 @@ static const struct synonyms command_synonyms[] = {
     {"explain", {"describe", "inspect", "health", "why"}},
     {"pick", {"resolve", "lookup", "dig", "query", "discover"}},
     {"watch", {"subscribe", "follow"}},
-    {"events", {"logs", "log", "history", "alerts", "audit"}},
+    {"events", {"logs", "log", "history", "audit"}},
     {"queries", {"monitor", "top"}},
     {"silence", {"mute"}},
     {"silence SERVICE 0", {"unsilence", "unmute"}},

@@ -76,6 +76,11 @@ const struct service *alert_tracker_service(const struct alert_tracker *tracker,
     return registry_service(tracker->registry, event->service);
 }
 
+const struct alert *alert_tracker_next(const struct alert_tracker *tracker, const struct alert *after)
+{
+    return alerts_next(&tracker->alerts, after);
+}
+
 struct alert_table *alert_tracker_table(struct alert_tracker *tracker)
 {
     return &tracker->alerts;
@@ -243,7 +248,7 @@ struct alert *update_alert(struct alert_tracker *tracker, struct alert *alert, s
         alerts_set_unverified(table, alert, false);
     }
     update_flags(table, alert, update);
-    alert->is_outdated = false;
+    alert->end_reason = NULL;
     if (!was_active)
         alert->n_expected = update->n_expected;
     if (alert->n_expected == 0 && update->is_unregistered)
@@ -332,8 +337,8 @@ static void verify_loss(struct alert_tracker *tracker, const struct occasion *o,
 {
     struct alert_update update = update_for(o, alert->newest->event.subject, alert->newest->event.kind);
     update.is_unregistered = true;
-    if (alert->is_outdated) {
-        end_loss(tracker, o, alert, "it has been gone for a day");
+    if (alert->end_reason != NULL) {
+        end_loss(tracker, o, alert, alert->end_reason);
     } else if (update.event.subject == NULL) { /* The alerts of its instances need not have been saved. */
         update_alert(tracker, alert, &update);
     } else if (is_loss(update.event.kind)) {
@@ -389,7 +394,7 @@ void alert_tracker_verify(struct alert_tracker *tracker, bool is_complete, uint6
     list_splice(&pending, &tracker->alerts.unverified);
     LIST_WHILE_FIRST (struct alert, alert, &pending, unverified) {
         list_move(&tracker->alerts.unverified, &alert->unverified);
-        if (is_complete || is_health_known(tracker, &alert->newest->event))
+        if (is_complete || alert->end_reason != NULL || is_health_known(tracker, &alert->newest->event))
             verify_alert(tracker, alert, wall_us);
     }
 }
@@ -479,6 +484,17 @@ bool alert_instance_is_looping(const struct alert_tracker *tracker, const struct
 {
     const struct alert *alert = alerts_find(&tracker->alerts, i->service->name, i->spec->id);
     return is_raised(alert) && alert_is_looping(alert);
+}
+
+bool alert_is_loss(const struct alert_tracker *tracker, const struct alert *alert)
+{
+    const struct alert_event *event = &alert->newest->event;
+    if (event->service == NULL || event->kind == ALERT_SHORTAGE || !alert_is_active(alert))
+        return false;
+    const struct service *s = alert_tracker_service(tracker, event);
+    if (event->subject == NULL && s != NULL)
+        return s->n_registered == 0 && s->policy.min_instances == 0;
+    return !is_registered(tracker, event);
 }
 
 bool alert_has_vanished(const struct alert_tracker *tracker, const char *service)

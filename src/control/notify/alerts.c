@@ -411,10 +411,12 @@ void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms
     LIST_WHILE_FIRST (struct alert, oldest, &table->evictable, evictable) {
         if (now_ms - oldest->evictable_ms < after_ms)
             return;
-        oldest->is_outdated = oldest->group != NULL && alert_is_active(oldest);
-        if (oldest->is_outdated)
+        bool needs_recovery = oldest->group != NULL && alert_is_active(oldest);
+        if (needs_recovery) {
+            oldest->end_reason = "it has been gone for a day";
             alerts_set_unverified(table, oldest, true);
-        if (oldest->is_outdated || has_pending_notification(oldest)) { /* Keep it for another period. */
+        }
+        if (needs_recovery || has_pending_notification(oldest)) { /* Keep it for another period. */
             oldest->evictable_ms = now_ms;
             list_move(&table->evictable, &oldest->evictable);
         } else {

@@ -66,7 +66,7 @@ struct alert {
     enum alert_severity severity; /* severity of the failure, retained after recovery */
     bool is_cluster_wide;         /* all cluster nodes see this alert, so one node sends it for each notifier */
     bool names_node;              /* see struct condition */
-    bool is_outdated;             /* It has been evictable for ALERT_RETENTION_MS, so verifying it ends it. */
+    const char *end_reason;       /* a constant; if set, verifying the alert of a subject that is gone ends it */
     /* The subject left the registry through lease expiry or a check's `remove=`. */
     bool left_without_deregistering;
     /* Bitmasks of notifiers: those that last saw the alert as active, and those that are due an update. */
@@ -123,11 +123,13 @@ void alerts_remove(struct alert_table *table, struct alert *alert);
 /* Evicts alerts of the tokens that have the most, until the table is within ALERTS_MAX. */
 void alerts_trim(struct alert_table *table);
 /* Removes the alerts that have been evictable for `after_ms`, except those with a pending notification. An active
- * alert about a service or an instance is first marked as outdated and unverified, so that it gets a recovery. */
+ * alert about a service or an instance first gets an end_reason and is marked unverified, for its recovery. */
 void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms);
 
 /* Returns the alert table, which the tracker owns. */
 struct alert_table *alert_tracker_table(struct alert_tracker *tracker);
+/* Like alerts_next, for readers. */
+const struct alert *alert_tracker_next(const struct alert_tracker *tracker, const struct alert *after);
 /* Returns the event's service, or NULL if it is not in the registry. */
 const struct service *alert_tracker_service(const struct alert_tracker *tracker, const struct alert_event *event);
 /* Restores an alert saved by a previous process or leader. An active alert that is new to this process is marked
@@ -148,6 +150,8 @@ const struct alert_event *alert_of_state(const struct alert_tracker *tracker, co
 const char *alert_failure_reason(const struct alert_tracker *tracker, const struct instance *i);
 /* Returns true if the instance has an active alert for a crash loop. */
 bool alert_instance_is_looping(const struct alert_tracker *tracker, const struct instance *i);
+/* Returns true for an active alert of an instance or a service that is no longer registered. */
+bool alert_is_loss(const struct alert_tracker *tracker, const struct alert *alert);
 /* Returns true if the last instance of the service has left the registry without deregistering. */
 bool alert_has_vanished(const struct alert_tracker *tracker, const char *service);
 /* Iterates over the instances of `service` that left the registry without deregistering or, if `service` is NULL, over

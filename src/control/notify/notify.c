@@ -466,9 +466,9 @@ static void clear_delivery_state(struct notify *n, uint64_t bits, bool only_clus
     }
 }
 
-void notify_join_cluster(struct notify *n)
+void notify_join_cluster(struct notify *n, const struct node_list *nodes)
 {
-    n->is_clustered = true;
+    n->nodes = nodes;
 }
 
 void notify_set_leader(struct notify *n, bool is_leader)
@@ -517,7 +517,7 @@ uint64_t notify_bit_of(const struct notify *n, const char *id)
 
 static void format_id(const struct notify *n, const struct config_notify *c, char out[NOTIFY_NOTIFIER_ID_MAX + 1])
 {
-    if (n->is_clustered)
+    if (n->nodes != NULL)
         snprintf(out, NOTIFY_NOTIFIER_ID_MAX + 1, "%s@%08" PRIx32, c->name, notify_config_hash(c));
     else
         snprintf(out, NOTIFY_NOTIFIER_ID_MAX + 1, "%s", c->name);
@@ -543,7 +543,7 @@ static void add_receiver(struct notify *n, const struct config_notify *c, const 
         .config = c, .bit = UINT64_C(1) << slot, .window_end_ms = NEVER_MS, .repeat_ms = NEVER_MS};
     memcpy(to->name, c->name, sizeof(to->name));
     format_id(n, c, to->id);
-    if (n->is_clustered)
+    if (n->nodes != NULL)
         n->sending &= ~to->bit;
     memcpy(to->dropped, n->alerts->dropped, sizeof(to->dropped));
     schedule_reminder(to, t);
@@ -554,7 +554,7 @@ static void add_receiver(struct notify *n, const struct config_notify *c, const 
 static void remove_receiver(struct notify *n, struct notify_receiver *to)
 {
     clear_delivery_state(n, to->bit, false);
-    if (!n->is_clustered)
+    if (n->nodes == NULL)
         notify_delete_state(n, to);
     *to = (struct notify_receiver){.config = NULL};
 }
@@ -596,6 +596,28 @@ void notify_configure(struct notify *n, const struct config_notify *sections, si
         if (notify_find(n, sections[i].name) == NULL)
             add_receiver(n, &sections[i], t);
     n->evaluated = 0;
+}
+
+/* ── settings ── */
+
+struct event notify_setting_event(struct notify *n, enum event_type type, const char *key, const struct actor *actor)
+{
+    struct registry_setting *s = &n->requested.setting;
+    CSTR_COPY(n->requested.key, key);
+    *s = (struct registry_setting){
+        .kind = SETTING_DISMISSAL, .key = n->requested.key, .len = strlen(n->requested.value)};
+    if (s->len > 0)
+        s->value = n->requested.value;
+    return (struct event){.type = type, .actor = actor, .u.setting = s};
+}
+
+void notify_apply_setting(struct notify *n, const struct registry_setting *setting, const struct loop_time *t)
+{
+    char value[OPAQUE_VALUE_MAX + 1] = "";
+    if (setting->value != NULL && setting->len < sizeof(value))
+        cstr_from_bytes(value, setting->value, setting->len);
+    if (setting->kind == SETTING_DISMISSAL)
+        dismissal_apply(n, value, t->wall_us);
 }
 
 /* ── statistics ── */

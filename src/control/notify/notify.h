@@ -55,7 +55,7 @@ int notify_new(const struct notify_callbacks *h, struct alert_tracker *tracker, 
 void notify_free(struct notify *n); /* call before freeing the alert tracker; accepts NULL */
 /* Declares that other nodes may have the same notifiers. Call it before notify_configure. A new notifier then starts
  * with its bit of notify_set_sending cleared, and the saved state of a removed one is left to them. */
-void notify_join_cluster(struct notify *n);
+void notify_join_cluster(struct notify *n, const struct node_list *nodes);
 /* Applies the [notify NAME] sections, which are borrowed until the next call. Existing notifiers keep their state and
  * any message in flight. A new notifier receives the currently active alerts. A removed notifier's saved state is
  * deleted. */
@@ -112,6 +112,21 @@ int notify_request_silence(struct notify *n, struct registry *r, const struct si
                            const struct loop_time *t, struct err *e) MUST_CHECK;
 /* Gets the active silence at the zero-based `index`. Returns false if the index is out of range. */
 bool notify_silence_at(const struct notify *n, size_t index, struct notify_silence *out);
+
+/* A client's request to end the alerts of instances that are gone. */
+struct dismissal_request {
+    const char *service;                /* service name or glob pattern */
+    const char *instance;               /* an ID or an address; NULL or "*" for all */
+    const struct access_client *client; /* must have the right to write `service` */
+};
+/* Sets *out to the event that dismisses the alerts on all nodes. It is valid until the next request. Returns 0,
+ * ERR_NOTFOUND if no alert matches, ERR_BADARG, ERR_QUOTA, or ERR_BLOCKED while a node runs an older release. */
+int notify_request_dismissal(struct notify *n, struct registry *r, const struct dismissal_request *request,
+                             const struct loop_time *t, struct event *out, struct err *e) MUST_CHECK;
+/* Applies a committed setting. Ignores the kinds that do not concern alerts. */
+void notify_apply_setting(struct notify *n, const struct registry_setting *setting, const struct loop_time *t);
+/* Matches a service name or tag against a glob pattern, after normalising both with label_fold. */
+bool notify_matches(const char *pattern, const char *name);
 
 struct notify_counts {
     const char *name;      /* the notifier's name */

@@ -69,7 +69,8 @@ struct notify {
     struct alert_tracker *tracker;
     struct alert_table *alerts; /* owned by the tracker */
     const char *sender;
-    bool is_clustered, is_leader;
+    const struct node_list *nodes; /* NULL on a standalone server */
+    bool is_leader;
     uint64_t sending;    /* see notify_set_sending */
     uint64_t settle_ms;  /* until this time the registry may be incomplete, and unverified alerts block sending */
     uint64_t tracker_ms; /* monotonic time of the next alert_tracker_tick, or NEVER_MS */
@@ -85,6 +86,10 @@ struct notify {
     struct fair_queue silence_shares;
     size_t n_patterns;
     struct alert_event *listed; /* storage for the events of the most recently composed message */
+    struct {
+        struct registry_setting setting;
+        char key[SERVICE_NAME_MAX + 1], value[OPAQUE_VALUE_MAX + 1];
+    } requested; /* storage for the event of the latest request */
 };
 
 /* Returns the bitmask of the notifiers through which this node sends the alert. Every node sends its own local ones. */
@@ -132,6 +137,11 @@ static inline bool notify_is_muted(const struct notify_receiver *to, const struc
  * is bounded; returns true once all alerts are evaluated. */
 bool notify_evaluate(struct notify *n, const struct loop_time *t);
 
+/* Returns the event that writes n->requested.value under `key`, or deletes the key if that value is empty. */
+struct event notify_setting_event(struct notify *n, enum event_type type, const char *key, const struct actor *actor);
+/* Applies the value of a SETTING_DISMISSAL, and ignores an invalid one. */
+void dismissal_apply(struct notify *n, const char *value, uint64_t wall_us);
+
 /* Composes a message of the due alerts, or of the active alerts for a reminder, and marks them as in flight. The
  * message is valid until the next call or notify_free. Returns 0, ERR_NOTFOUND if there is nothing to send, or
  * ERR_NOMEM. */
@@ -150,8 +160,8 @@ void notify_delete_state(struct notify *n, struct notify_receiver *from);
 
 /* Returns true if any silence matches the alert's service. */
 bool silence_covers(const struct notify *n, const struct alert *alert);
-/* Matches a service name or tag against a glob pattern, after normalising both with label_fold. */
-bool notify_matches(const char *pattern, const char *name);
+/* Returns 0 for a valid service name or a pattern with '*', and otherwise an error with a message in `e`. */
+int notify_check_pattern(const char *service, struct err *e) MUST_CHECK;
 /* Removes expired silences, and then has all alerts evaluated again. The leader also deletes them from the store. */
 void silences_tick(struct notify *n, const struct loop_time *t);
 /* Applies a silence read from the store. An empty value removes the silence, and an invalid one is ignored. */

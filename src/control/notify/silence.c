@@ -136,8 +136,7 @@ static void save(struct notify *n, const char *name, const struct silence *s)
     n->callbacks.save(n->callbacks.arg, key, value, strlen(value));
 }
 
-/* Returns 0 for a valid service name or a pattern with '*', and otherwise an error with a message in `e`. */
-static int check_pattern(const char *service, struct err *e)
+int notify_check_pattern(const char *service, struct err *e)
 {
     static const char letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_*";
     if (strchr(service, '*') == NULL)
@@ -160,7 +159,7 @@ static bool is_share_full(struct notify *n, const char *token)
 
 int notify_silence(struct notify *n, const struct notify_silence *s, const struct loop_time *t, struct err *e)
 {
-    int rc = check_pattern(s->service, e);
+    int rc = notify_check_pattern(s->service, e);
     if (rc != 0)
         return rc;
     if (strlen(s->note) > SILENCE_NOTE_MAX)
@@ -213,7 +212,7 @@ int notify_request_silence(struct notify *n, struct registry *r, const struct si
 void silence_restore(struct notify *n, const char *service, const char *value, size_t len)
 {
     char text[SILENCE_VALUE_MAX] = "", folded[SERVICE_NAME_MAX + 1];
-    if (check_pattern(service, NULL) != 0 || len >= sizeof(text))
+    if (notify_check_pattern(service, NULL) != 0 || len >= sizeof(text))
         return;
     memcpy(text, value, len);
     if (text[0] != '\0' && !ascii_is_digit(text[0]))

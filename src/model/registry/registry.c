@@ -135,6 +135,8 @@ static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms,
         return shared_config_event(r, ev, now_ms, out);
     case EVENT_TOKEN:
         return token_event(r, ev, now_ms, out);
+    case EVENT_DISMISS:
+        return setting_submit(r, ev, ev->u.setting, now_ms, out);
     case EVENT_PROBE_RESULT:
         return probe_event(r, ev, now_ms, out);
     case EVENT_SESSION_CLOSED:

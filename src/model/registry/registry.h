@@ -74,6 +74,7 @@ enum event_type {
     EVENT_OVERRIDE,       /* Submit EVENT_SYNC first. Without `id` it is for a service; without `service`, a host. */
     EVENT_CONFIG,         /* Replaces the shared settings. Submit EVENT_SYNC first. */
     EVENT_TOKEN,          /* Submit EVENT_SYNC first. The caller has checked the rights that it grants. */
+    EVENT_DISMISS,        /* Writes u.setting, which control/notify has prepared. */
     EVENT_PROBE_RESULT,   /* A health probe has finished. */
     EVENT_SESSION_CLOSED, /* A client connection has closed. */
     EVENT_SYNC,           /* Requests a reply once this node has applied all earlier commits of the cluster. */
@@ -125,6 +126,7 @@ struct event {
             size_t len;
         } config;
         struct token_request token;
+        const struct registry_setting *setting;
         enum instance_state overlay;
         struct {
             bool is_on;

@@ -19,6 +19,7 @@ enum feature {
     FEATURE_REPORT_FAILURE = FEATURE_LEVEL_1_1, /* REPORT takes FAILURE, FAILING and PUBLIC. */
     FEATURE_HOLDER = FEATURE_LEVEL_1_1,         /* REGISTER, RENEW, DRAIN and DEREGISTER take HOLDER. */
     FEATURE_STREAM_PAYLOAD = FEATURE_LEVEL_1_1, /* TCP and TLS checks take `body` and `match`. */
+    FEATURE_ALERT_SETTINGS = FEATURE_LEVEL_1_1, /* The ALERTS command; dismissals and silences are settings. */
     FEATURE_PEER_HEARD = FEATURE_LEVEL_1_1,     /* Nodes send PEER_HEARD. */
 };
 

@@ -186,7 +186,7 @@ static enum http_outcome run_write(struct http_call *call, struct event ev)
     if (ev.type == EVENT_DRAIN || drains_host)
         json_uint(&j, "safe_s", call->result->u.reply.safe_s);
     else
-        json_bool(&j, "removed", call->result->u.reply.removed);
+        json_bool(&j, "removed", call->result->u.reply.removed || ev.type == EVENT_DISMISS);
     json_close(&j, '}');
     return HTTP_RESPONDED;
 }
@@ -314,6 +314,34 @@ enum http_outcome api_silence(struct http_call *call)
         return HTTP_RESPONDED;
     struct writer w = writer_json(&j);
     render_silences(&w, NULL, &context);
+    return HTTP_RESPONDED;
+}
+
+/* DELETE /v1/alerts/SERVICE: like ALERTS DISMISS. "removed" says whether any alert has matched. */
+enum http_outcome api_dismiss(struct http_call *call)
+{
+    static const char *const known[] = {"id", "token", "pretty", NULL};
+    const struct http_server *s = call->server;
+    const struct dismissal_request request = {
+        .service = call->args[0], .instance = http_param(call, "id"), .client = &call->access};
+    struct err e;
+    if (call->step > 0)
+        return run_write(call, (struct event){.type = EVENT_DISMISS});
+    if (has_other_params(call, known))
+        return fail_params(call);
+    if (s->notify == NULL)
+        return http_fail(call, 503, "alerts are not available");
+    int rc = notify_request_dismissal(s->notify, s->deps->registry, &request, s->time, &call->event, &e);
+    if (rc == 0)
+        return HTTP_EVENT;
+    if (rc != ERR_NOTFOUND)
+        return http_fail(call, status_of(rc), "%s", e.text);
+    struct json j;
+    if (api_begin(call, &j)) {
+        json_open(&j, NULL, '{');
+        json_bool(&j, "removed", false);
+        json_close(&j, '}');
+    }
     return HTTP_RESPONDED;
 }
 

@@ -173,6 +173,8 @@ static void write_domains(struct writer *w, const struct publisher *p)
     writer_close_array(w);
 }
 
+#define ALERTS_LISTED 100
+
 enum http_outcome api_server(struct http_call *call)
 {
     const struct http_server *s = call->server;
@@ -189,6 +191,7 @@ enum http_outcome api_server(struct http_call *call)
     writer_number(&w, "time_us", s->time->wall_us);
     write_domains(&w, context.publisher);
     render_nodes(&w, "nodes", s->nodes, context.client);
+    render_alerts(&w, "alerts", &context, "*", ALERTS_LISTED);
     render_silences(&w, "silences", &context);
     writer_close_map(&w);
     return HTTP_RESPONDED;

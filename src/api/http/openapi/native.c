@@ -147,12 +147,16 @@ const struct api_type api_native_types[] = {
         {"severity", "Severity", NULL},
         {"event", "AlertKind", NULL},
         {"service", "null or string", "Null for an event about the server."},
-        {"id", "null or string", "The instance or the server component."},
+        {"id", "null or string", "The instance, the shortage or the server component."},
         {"reason", "string", NULL},
         {"number", "integer", "An increasing event number."},
         {"time_us", "integer", TIME},
         {"served registered", "integer", NULL},
-        {"duration_ms", "null or integer", "The duration of the alert that this event ends."})},
+        {"duration_ms", "null or integer", "The duration of the alert that this event ends."},
+        {"age_ms", "optional integer", "This member and the following ones are only in the list of active alerts."},
+        {"gone", "optional boolean", "Its subject is no longer registered, so it can be dismissed."},
+        {"silenced", "optional boolean", NULL},
+        {"author", "optional null or string", "That of the instance."})},
 
     /* DNS queries */
     {"Explanation", .shared = explanation},
@@ -193,6 +197,7 @@ const struct api_type api_native_types[] = {
         {"time_us", "integer", TIME},
         {"domains", "array of string", NULL},
         {"nodes", "array of Node", "Empty on a standalone server."},
+        {"alerts", "array of Alert", "Up to 100 active alerts, the critical ones first."},
         {"silences", "array of Silence", NULL})},
     {"Node", .members = API_MEMBERS(
         {"name", "string", NULL},

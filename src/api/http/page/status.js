@@ -1,5 +1,5 @@
-// Server state that produces no events and is therefore polled: readiness, cluster nodes and silences. Also sets
-// and ends silences.
+// Server state that produces no events and is therefore polled: readiness, cluster nodes, active alerts and
+// silences. Also dismisses alerts, and sets and ends silences.
 
 import {$, duration, fold, h, plural, setText, show_dialog} from "./dom.js"
 import {act, get} from "./net.js"
@@ -8,7 +8,7 @@ const POLL_MS = 3000
 
 let server = null
 let selected = null
-let silence_rows = new Map() // by service; a new row would lose the keyboard focus
+const rows = {alerts: new Map(), silences: new Map()} // by subject; a new row would lose the keyboard focus
 
 function covers(pattern, service) {
   const source = fold(pattern).replace(/[^\w*?-]/g, "\\$&").replaceAll("?", ".").replace(/\*+/g, ".*")
@@ -31,18 +31,39 @@ export async function silence(service) {
 
 function silence_row({service, remaining_ms, note}) {
   const end = () => send_silence(`end the silence of ${service}`, service, {duration: 0})
-  const row = silence_rows.get(service) ??
+  const row = rows.silences.get(service) ??
     h("li", {}, h("span"), h("button", {type: "button", "aria-label": `End silence of ${service}`, onclick: end}, "End silence"))
   setText(row.firstChild, `Alerts for ${service} are silenced for ${duration(remaining_ms)}${note ? `: ${note}` : "."}`)
   return row
 }
 
-function draw_silences() {
-  const shown = server.silences.filter((s) => !selected || covers(s.service, selected))
-  const next = new Map(shown.map((s) => [s.service, silence_row(s)]))
-  for (const [service, row] of silence_rows) if (!next.has(service)) row.remove()
-  for (const row of next.values()) if (!row.parentNode) $("silences").append(row)
-  silence_rows = next
+const alert_key = ({service, id, gone}) => `${service}/${id}/${gone}`
+
+function alert_row(alert) {
+  const {severity, event, service, id, reason, age_ms, gone} = alert
+  const subject = [service, id].filter(Boolean).join(" ")
+  const dismiss = async () => {
+    const query = new URLSearchParams(id ? {id} : {})
+    await act(`dismiss the alert of ${subject}`, service, "DELETE", `/v1/alerts/${encodeURIComponent(service)}?${query}`)
+    poll()
+  }
+  const row = rows.alerts.get(alert_key(alert)) ?? h("li", {}, h("span"),
+    gone ? h("button", {type: "button", "aria-label": `Dismiss alert of ${subject}`, onclick: dismiss}, "Dismiss") : null)
+  setText(row.firstChild, `${severity}: ${subject} ${event.replace("_", " ")} for ${duration(age_ms)}${reason ? `: ${reason}` : ""}`)
+  return row
+}
+
+function draw_rows(list, next) {
+  for (const [key, row] of rows[list]) if (!next.has(key)) row.remove()
+  for (const row of next.values()) if (!row.parentNode) $(list).append(row)
+  rows[list] = next
+}
+
+function draw_alerts() {
+  const alerts = server.alerts.filter((a) => !selected || fold(a.service ?? "") === fold(selected))
+  draw_rows("alerts", new Map(alerts.map((a) => [alert_key(a), alert_row(a)])))
+  const silences = server.silences.filter((s) => !selected || covers(s.service, selected))
+  draw_rows("silences", new Map(silences.map((s) => [s.service, silence_row(s)])))
 }
 
 const NODE_STATES = {live: "passing", leaving: "warning"}
@@ -60,7 +81,7 @@ function draw() {
       h("li", {class: "state", "data-state": NODE_STATES[state] ?? "critical"}, `${name} ${state}`))),
     ...nodes.filter(({differs_from}) => differs_from).map(({name, differs_from, differences}) =>
       h("p", {}, `Node ${name} differs from node ${differs_from} in ${differences.join(", ")}.`)))
-  draw_silences()
+  draw_alerts()
 }
 
 export async function refresh() {

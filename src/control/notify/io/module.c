@@ -504,7 +504,7 @@ int notify_module_start(struct alerting *n, const struct notify_module_deps *dep
     history_init(&n->history, n->tracker, &(struct history_callbacks){.arg = n, .save = on_save});
     if (!is_clustered(n))
         return 0;
-    notify_join_cluster(n->notify);
+    notify_join_cluster(n->notify, deps->nodes);
     return senders_init(&n->senders, n->notify, deps->nodes);
 }
 
@@ -582,6 +582,12 @@ static void on_change(void *self, const struct effect *change)
     alert_tracker_change(n->tracker, change, n->deps.time->wall_us);
 }
 
+static void on_setting(void *self, const struct registry_setting *setting)
+{
+    struct alerting *n = self;
+    notify_apply_setting(n->notify, setting, n->deps.time);
+}
+
 /* Returns the monotonic time of the next notification work, history write or self-check, or UINT64_MAX while alerts are
  * not processed. */
 static uint64_t next_ms(const void *self)
@@ -627,6 +633,7 @@ const struct module notify_module = {
     .reloaded = reloaded,
     .on_event = on_event,
     .on_change = on_change,
+    .on_setting = on_setting,
     .next_ms = next_ms,
     .collect = collect,
     .stop = stop,

@@ -4,8 +4,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-static const char *const kind_names[N_SETTING_KINDS] = {
-    [SETTING_OVERRIDE] = "override", [SETTING_CONFIG] = "config", [SETTING_TOKEN] = "token"};
+static const char *const kind_names[N_SETTING_KINDS] = {[SETTING_OVERRIDE] = "override",
+                                                        [SETTING_CONFIG] = "config",
+                                                        [SETTING_TOKEN] = "token",
+                                                        [SETTING_DISMISSAL] = "dismissal"};
 
 const char *setting_kind_name(enum setting_kind kind)
 {

@@ -15,11 +15,13 @@
 
 #define SETTING_KEY_MAX   300
 #define SETTING_VALUE_MAX 65536
+#define OPAQUE_VALUE_MAX  511 /* for the kinds that the registry does not decode */
 
 enum setting_kind {
-    SETTING_OVERRIDE, /* See model/registry/override/override.h. */
-    SETTING_CONFIG,   /* See model/registry/setting/shared_config.h. */
-    SETTING_TOKEN,    /* See model/registry/token/token.h. */
+    SETTING_OVERRIDE,  /* See model/registry/override/override.h. */
+    SETTING_CONFIG,    /* See model/registry/setting/shared_config.h. */
+    SETTING_TOKEN,     /* See model/registry/token/token.h. */
+    SETTING_DISMISSAL, /* Opaque to the registry; see control/notify/dismissal.c. */
     N_SETTING_KINDS,
 };
 

@@ -5,6 +5,16 @@
 
 #include "base/must.h"
 
+/* The key names services, as a pattern. The feature that uses the value validates it. */
+static int check_opaque(const struct registry_setting *s, struct err *e)
+{
+    size_t key_len = strspn(s->key, "abcdefghijklmnopqrstuvwxyz0123456789-.*");
+    bool is_valid_key = key_len > 0 && key_len <= SERVICE_NAME_MAX && s->key[key_len] == '\0';
+    if (!is_valid_key || s->len > OPAQUE_VALUE_MAX)
+        return err_set(e, ERR_FORMAT, "invalid key or overlong value of a %s", setting_kind_name(s->kind));
+    return 0;
+}
+
 int setting_decode(const struct registry_setting *s, union setting_value *out, struct err *e)
 {
     switch (s->kind) {
@@ -14,6 +24,8 @@ int setting_decode(const struct registry_setting *s, union setting_value *out, s
         return shared_config_decode(s, &out->config, e);
     case SETTING_TOKEN:
         return token_decode(s, &out->token, e);
+    case SETTING_DISMISSAL:
+        return check_opaque(s, e);
     case N_SETTING_KINDS:
         break;
     }
@@ -34,7 +46,8 @@ char *setting_service(const struct registry_setting *s, char out[SERVICE_NAME_MA
 uint64_t setting_version(const struct registry_setting *s)
 {
     union setting_value value;
-    if (s->kind == SETTING_OVERRIDE || setting_decode(s, &value, NULL) != 0)
+    bool has_versions = s->kind == SETTING_TOKEN || s->kind == SETTING_CONFIG;
+    if (!has_versions || setting_decode(s, &value, NULL) != 0)
         return 0;
     return s->kind == SETTING_TOKEN ? value.token.time_us : value.config.time_us;
 }
@@ -62,6 +75,8 @@ const char *setting_event_name(const struct registry_setting *s)
         return is_deletion ? "config_removed" : "config_applied";
     case SETTING_TOKEN:
         return token_event_name(&value.token, is_deletion);
+    case SETTING_DISMISSAL:
+        return "alerts_dismissed";
     case N_SETTING_KINDS:
         break;
     }

@@ -119,6 +119,7 @@ def override_and_drain(api):
         api.call(f"{method} /v1/agent/service/maintenance/{{unknown}}?enable=true", status=404)
     api.call("PUT /v1/agent/maintenance?enable=false")
     assert api.call("PUT /v1/silences/{web}?duration=1h&note=repair")
+    assert api.call("DELETE /v1/alerts/{web}?id=unknown") == {"removed": False}
 
 
 def read_everything(api):

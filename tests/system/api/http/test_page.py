@@ -275,6 +275,17 @@ def test_service_shows_its_shares_metadata_silences_and_changes(page):
     b.wait(lambda: "override set, weight 99, by anonymous" in b.texts("#changes span"))
 
 
+def test_page_opens_with_the_alerts_and_dismisses_them(page):
+    b = page.page
+    page.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
+    page.call("DEREGISTER", "web", "a", "CRASHED")
+    b.wait(lambda: [text.split(" for ")[0] for text in b.texts("#alerts span")] ==
+           ["critical: web service down", "warning: web a crashed"])
+    b.click("[aria-label='Dismiss alert of web a']")
+    b.wait(lambda: b.texts("#alerts li") == [])
+    assert page.call("ALERTS") == []
+
+
 def test_host_drains_appear_among_the_changes(page):
     b = page.page
     page.cli("drain", "--host", "10.9.9.9", "--reason", "<disk>")

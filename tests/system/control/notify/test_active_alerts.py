@@ -40,3 +40,38 @@ def test_every_node_shows_the_same_cause(cluster):
         wait_until(lambda: [(i["state"], i.get("cause")) for i in listed(node, "web")] == expected)
         with urllib.request.urlopen(f"http://{node.http}/v1/health/checks/web") as response:
             assert ["disk full" in check["Output"] for check in json.load(response)] == [True, True, False]
+
+
+def active(node):
+    return sorted(f"{a['event']} {a['service']}/{a['id'] or ''}" for a in map(pairs, node.call("ALERTS")))
+
+
+def rollcall(node, *words):
+    done = node.cli(*words)
+    return done.stdout + done.stderr
+
+
+def test_dismissal_ends_the_alerts_of_instances_that_are_gone_at_all_nodes(cluster):
+    c = cluster(nodes=2)
+    c[0].call("REGISTER", "db", "10.0.0.9", 80, "ID", "sick", "TTL", "1h", "CHECK", "ttl 1h initial=passing")
+    c[0].call("REPORT", "db", "sick", "CRITICAL")
+    for number in range(3):
+        c[0].call("REGISTER", "web", f"10.0.0.{number + 1}", 80, "ID", f"i{number}")
+    for number in range(3):
+        c[0].call("DEREGISTER", "web", f"i{number}", "CRASHED")
+    remaining = ["crashed web/i0", "crashed web/i1", "crashed web/i2", "critical db/sick", "service_down db/",
+                 "service_down web/"]
+    wait_until(lambda: all(active(node) == remaining for node in c))
+    assert rollcall(c[1], "alerts", "web").splitlines()[1].split()[:4] == ["critical", "service_down", "web", "-"]
+
+    for words, ended in ((["deregister", "web", "i0"], ["crashed web/i0"]),
+                         (["deregister", "web", "10.0.0.2"], ["crashed web/i1"]),
+                         (["alerts", "dismiss"], ["crashed web/i2", "service_down web/"])):
+        rollcall(c[1], *words)
+        remaining = [alert for alert in remaining if alert not in ended]
+        wait_until(lambda: all(active(node) == remaining for node in c), what=f"{words} has ended {ended}")
+    assert rollcall(c[0], "alerts", "dismiss") == "no matching instance is gone and has an alert\n"
+
+    c[1].stop()
+    c[1].start()
+    wait_until(lambda: active(c[1]) == remaining)
