@@ -78,7 +78,7 @@ static const char *parse_component(const char *at, uint64_t *us)
     static const struct {
         const char *name;
         uint64_t us;
-    } units[] = {{"h", 3600000000}, {"ms", 1000}, {"m", 60000000}, {"s", 1000000}, {"us", 1}};
+    } units[] = {{"d", 86400000000}, {"h", 3600000000}, {"ms", 1000}, {"m", 60000000}, {"s", 1000000}, {"us", 1}};
     uint64_t whole = 0, scale = 1;
     size_t digits = 0;
     bool is_fraction = false;

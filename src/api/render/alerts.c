@@ -56,6 +56,8 @@ static void write_silence(struct writer *w, const struct notify_silence *silence
     writer_number(w, "until_us", silence->until_us);
     writer_number(w, "remaining_ms", remaining_us / US_PER_MS);
     writer_text(w, "note", silence->note);
+    writer_text(w, "author", silence->author);
+    writer_bool(w, "saved", silence->storage != SILENCE_UNSAVED);
     writer_close_map(w);
 }
 

@@ -1,6 +1,7 @@
 /* Encodes the registry's reply to a write as RESP. This is a separate file because reply_fifo.c needs it without the
  * command handlers. */
 #include "api/resp/command.h"
+#include "control/notify/notify.h"
 
 #define MS_PER_S 1000
 
@@ -12,6 +13,10 @@ static uint64_t seconds(uint32_t ms)
 
 void command_reply(enum event_type type, const struct effect *reply, struct resp_writer *w)
 {
+    if (type == EVENT_SILENCE && reply->u.reply.code != 0) {
+        resp_simple(w, "OK, but " SILENCE_NOT_SAVED);
+        return;
+    }
     if (reply->u.reply.code != 0) {
         resp_error(w, err_prefix(reply->u.reply.code), reply->u.reply.text);
         return;
@@ -37,6 +42,7 @@ void command_reply(enum event_type type, const struct effect *reply, struct resp
         /* The reply is 1 if an override was removed, and otherwise the seconds until it is safe to stop. */
         resp_int(w, reply->u.reply.removed ? 1 : reply->u.reply.safe_s);
         break;
+    case EVENT_SILENCE:
     case EVENT_TOKEN:
     case EVENT_REPORT:
     case EVENT_CONFIG:

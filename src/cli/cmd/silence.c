@@ -18,7 +18,7 @@ const struct arg_row silence_options[] = {
 
 static void write_table(const struct reply *silences, struct buf *out)
 {
-    static const char *const headers[] = {"SERVICE", "REMAINING", "NOTE", NULL};
+    static const char *const headers[] = {"SERVICE", "REMAINING", "AUTHOR", "NOTE", NULL};
     struct screen_table t;
     char remaining[DURATION_TEXT_MAX];
     screen_table_begin(&t, headers, false);
@@ -27,6 +27,8 @@ static void write_table(const struct reply *silences, struct buf *out)
         int64_t remaining_ms = reply_field_number(silence, "remaining_ms", 0);
         screen_cell(&t, reply_field_text(silence, "service", "?"));
         screen_cell(&t, duration_format_approx(screen_whole_seconds_ms(remaining_ms), remaining));
+        bool is_unsaved = reply_field(silence, "saved") != NULL && !reply_field_is_true(silence, "saved");
+        screen_cell(&t, is_unsaved ? "(not saved)" : reply_field_text(silence, "author", ""));
         screen_cell(&t, reply_field_text(silence, "note", ""));
     }
     screen_table_end(&t, out);
@@ -85,6 +87,8 @@ int cli_cmd_silence(struct cli *cli, struct args *a)
     status = cli_request(cli, argv, 4, REPLY_TEXT, &r);
     if (status != CLI_OK)
         return status;
+    if (strcmp(r.text, "OK") != 0)
+        cli_fail(CLI_OK, "warning: the server replied: %s; repeat the command when its store works again", r.text);
     reply_fini(&r);
     warn_if_unregistered(cli, a->operands[0]);
     return CLI_OK;

@@ -604,8 +604,9 @@ struct event notify_setting_event(struct notify *n, enum event_type type, const 
 {
     struct registry_setting *s = &n->requested.setting;
     CSTR_COPY(n->requested.key, key);
-    *s = (struct registry_setting){
-        .kind = SETTING_DISMISSAL, .key = n->requested.key, .len = strlen(n->requested.value)};
+    *s = (struct registry_setting){.kind = type == EVENT_SILENCE ? SETTING_SILENCE : SETTING_DISMISSAL,
+                                   .key = n->requested.key,
+                                   .len = strlen(n->requested.value)};
     if (s->len > 0)
         s->value = n->requested.value;
     return (struct event){.type = type, .actor = actor, .u.setting = s};
@@ -618,6 +619,8 @@ void notify_apply_setting(struct notify *n, const struct registry_setting *setti
         cstr_from_bytes(value, setting->value, setting->len);
     if (setting->kind == SETTING_DISMISSAL)
         dismissal_apply(n, value, t->wall_us);
+    else if (setting->kind == SETTING_SILENCE)
+        silence_restore(n, SILENCE_SAVED, setting->key, value, strlen(value));
 }
 
 /* ── statistics ── */

@@ -44,6 +44,8 @@ struct notify_callbacks {
     void (*send)(void *arg, const struct config_notify *to, const struct notify_message *m);
     /* Saves a value of at most NOTIFY_VALUE_MAX bytes for the next process or leader. A `len` of 0 deletes the key. */
     void (*save)(void *arg, const char *key, const void *value, size_t len);
+    /* Submits an event that needs no reply to the registry. If NULL, silences are saved as by release 1.0. */
+    void (*submit)(void *arg, const struct event *ev);
     unsigned (*minute)(void *arg, uint64_t wall_us); /* returns minutes since local midnight, for quiet hours */
     /* Logs a request that has been applied. May be NULL. */
     void (*log_silence)(const struct silence_request *request);
@@ -95,21 +97,32 @@ uint64_t notify_next_ms(const struct notify *n);
 
 #define SILENCE_NOTE_MAX 100
 
+#define SILENCE_NOT_SAVED "not saved, so it applies only on this server, and only until it restarts"
+
+enum silence_storage {
+    SILENCE_IN_KV,   /* as key-value state, which is what release 1.0 reads */
+    SILENCE_UNSAVED, /* Its setting has not been committed. */
+    SILENCE_SAVED,
+};
+
 struct notify_silence {
     const char *service; /* service name or glob pattern; "*" matches all */
     uint64_t until_us;
-    const char *note;  /* operator's comment, at most SILENCE_NOTE_MAX bytes */
-    const char *token; /* name of the token that is charged for a new silence, or NULL for an administrator */
+    const char *note;   /* operator's comment, at most SILENCE_NOTE_MAX bytes */
+    const char *token;  /* name of the token that is charged for a new silence, or NULL for an administrator */
+    const char *author; /* name of the token that has last set it; NULL or "" if unknown */
+    enum silence_storage storage;
 };
-/* Suppresses a service's notifications until `until_us` (wall clock), and saves the silence. A past time or 0 ends it.
- * Alerts that are still active when it ends are sent. Returns 0, ERR_BADARG (invalid name or overlong note), ERR_LIMIT
- * or ERR_NOMEM. */
+/* Suppresses a service's notifications until `until_us` (wall clock). A past time or 0 ends it. Alerts that are still
+ * active when it ends are sent. Saves the silence only if it is SILENCE_IN_KV. Returns 0, ERR_BADARG (invalid name or
+ * overlong note), ERR_LIMIT or ERR_NOMEM. */
 int notify_silence(struct notify *n, const struct notify_silence *s, const struct loop_time *t,
                    struct err *e) MUST_CHECK;
 /* Applies a request within the write rate quota of the client's token, and logs it. Returns 0, ERR_QUOTA, ERR_BADARG
- * for an invalid duration, or an error of notify_silence. */
+ * for an invalid duration, or an error of notify_silence. If it sets out->type to EVENT_SILENCE, the caller must
+ * submit that event before the next request. The silence applies even if the event fails. */
 int notify_request_silence(struct notify *n, struct registry *r, const struct silence_request *request,
-                           const struct loop_time *t, struct err *e) MUST_CHECK;
+                           const struct loop_time *t, struct event *out, struct err *e) MUST_CHECK;
 /* Gets the active silence at the zero-based `index`. Returns false if the index is out of range. */
 bool notify_silence_at(const struct notify *n, size_t index, struct notify_silence *out);
 

@@ -16,7 +16,9 @@ struct silence {
     struct fair_share *share;
     uint32_t n_slots;
     uint64_t until_us;
-    char token[AUTHOR_SIZE];            /* of the client that created it, or "" for an administrator */
+    char token[AUTHOR_SIZE]; /* of the client that created it, or "" for an administrator */
+    char author[TOKEN_NAME_MAX + 1];
+    enum silence_storage storage;
     char service[SERVICE_NAME_MAX + 1]; /* name or pattern, normalised by label_fold */
     char note[SILENCE_NOTE_MAX + 1];
 };
@@ -165,7 +167,8 @@ int notify_check_pattern(const char *service, struct err *e) MUST_CHECK;
 /* Removes expired silences, and then has all alerts evaluated again. The leader also deletes them from the store. */
 void silences_tick(struct notify *n, const struct loop_time *t);
 /* Applies a silence read from the store. An empty value removes the silence, and an invalid one is ignored. */
-void silence_restore(struct notify *n, const char *service, const char *value, size_t len);
+void silence_restore(struct notify *n, enum silence_storage storage, const char *service, const char *value,
+                     size_t len);
 int silences_init(struct notify *n) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
 void silences_free(struct notify *n);
 

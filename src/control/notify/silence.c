@@ -1,5 +1,9 @@
-/* Silences suppress a service's notifications for a limited time. Each has its own store key, which any node may
- * write. Its value is "UNTIL NOTE", or "UNTIL:TOKEN NOTE" if a token without admin rights has created it. */
+/* Silences suppress a service's notifications for a limited time. Each is a setting with the value
+ * "AUTHOR UNTIL NOTE", or "AUTHOR UNTIL:TOKEN NOTE" if a token without admin rights has created it. An operator needs
+ * silences during an outage, so a request applies on this node before its write, and even if that fails.
+ *
+ * Release 1.0 keeps the same value, without the author, as key-value state. Such silences are still loaded, and are
+ * still written while a node of that release is in the cluster. A setting takes precedence. */
 #include <fnmatch.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -15,7 +19,7 @@
 
 #define SILENCES_MAX      1000
 #define SILENCE_MS_MAX    (UINT64_C(366) * 24 * 3600 * 1000)
-#define SILENCE_VALUE_MAX (24 + AUTHOR_SIZE + SILENCE_NOTE_MAX)
+#define SILENCE_VALUE_MAX (24 + 2 * AUTHOR_SIZE + SILENCE_NOTE_MAX)
 /* Every alert is matched against every pattern, so a token's pattern counts as this many silences towards its share. */
 #define PATTERN_SLOTS 25
 
@@ -120,20 +124,41 @@ static int apply(struct notify *n, const struct notify_silence *silence, struct 
             return err_set_code(e, ERR_NOMEM);
     }
     s->until_us = silence->until_us;
+    s->storage = silence->storage;
+    CSTR_COPY(s->author, cstr_or_empty(silence->author));
     strcpy(s->note, silence->note);
     return 0;
 }
 
-/* Writes the silence with this normalised name to the store, or deletes it there if `s` is NULL. */
-static void save(struct notify *n, const char *name, const struct silence *s)
+/* Writes the part of the value that follows the author, or "" if `s` is NULL. */
+static void format_value(const struct silence *s, char out[SILENCE_VALUE_MAX])
 {
-    char key[sizeof(NOTIFY_SILENCE_KEY) + SERVICE_NAME_MAX], value[SILENCE_VALUE_MAX] = "";
-    snprintf(key, sizeof(key), NOTIFY_SILENCE_KEY "%s", name);
+    out[0] = '\0';
     if (s != NULL && s->token[0] != '\0')
-        snprintf(value, sizeof(value), "%" PRIu64 ":%s %s", s->until_us, s->token, s->note);
+        snprintf(out, SILENCE_VALUE_MAX, "%" PRIu64 ":%s %s", s->until_us, s->token, s->note);
     else if (s != NULL)
-        snprintf(value, sizeof(value), "%" PRIu64 " %s", s->until_us, s->note);
+        snprintf(out, SILENCE_VALUE_MAX, "%" PRIu64 " %s", s->until_us, s->note);
+}
+
+/* Writes the silence with this normalised name as key-value state, or deletes it there if `s` is NULL. */
+static void save_in_kv(struct notify *n, const char *name, const struct silence *s)
+{
+    char key[sizeof(NOTIFY_SILENCE_KEY) + SERVICE_NAME_MAX], value[SILENCE_VALUE_MAX];
+    snprintf(key, sizeof(key), NOTIFY_SILENCE_KEY "%s", name);
+    format_value(s, value);
     n->callbacks.save(n->callbacks.arg, key, value, strlen(value));
+}
+
+/* Returns the event that does the same with its setting. */
+static struct event setting_event(struct notify *n, const char *name, const struct silence *s,
+                                  const struct actor *actor)
+{
+    char value[SILENCE_VALUE_MAX];
+    format_value(s, value);
+    n->requested.value[0] = '\0';
+    if (s != NULL)
+        snprintf(n->requested.value, sizeof(n->requested.value), "%s %s", s->author, value);
+    return notify_setting_event(n, EVENT_SILENCE, name, actor);
 }
 
 int notify_check_pattern(const char *service, struct err *e)
@@ -165,22 +190,28 @@ int notify_silence(struct notify *n, const struct notify_silence *s, const struc
     if (strlen(s->note) > SILENCE_NOTE_MAX)
         return err_set(e, ERR_BADARG, "the note exceeds %d bytes", SILENCE_NOTE_MAX);
     char folded[SERVICE_NAME_MAX + 1];
-    struct notify_silence silence = {.service = label_fold(s->service, folded), .note = s->note, .token = s->token};
-    if (s->until_us > t->wall_us) /* A time in the past ends the silence. */
-        silence.until_us = s->until_us;
+    struct notify_silence silence = *s;
+    silence.service = label_fold(s->service, folded);
+    if (s->until_us <= t->wall_us) /* A time in the past ends the silence. */
+        silence.until_us = 0;
     bool is_new = silence.until_us != 0 && find(n, folded) == NULL;
     if (is_new && s->token != NULL && is_share_full(n, s->token))
         return err_set(e, ERR_LIMIT, "too many alert silences: token %s has used its share of %d", s->token,
                        SILENCES_MAX);
+    const struct silence *old = find(n, folded);
+    bool was_in_kv = old != NULL && old->storage == SILENCE_IN_KV;
     rc = apply(n, &silence, e);
     if (rc != 0)
         return rc;
-    save(n, folded, find(n, folded));
+    if (s->storage == SILENCE_IN_KV)
+        save_in_kv(n, folded, find(n, folded));
+    else if (was_in_kv)
+        save_in_kv(n, folded, NULL);
     return 0;
 }
 
 int notify_request_silence(struct notify *n, struct registry *r, const struct silence_request *request,
-                           const struct loop_time *t, struct err *e)
+                           const struct loop_time *t, struct event *out, struct err *e)
 {
     const struct actor *actor = &request->client->actor;
     struct notify_silence silence = {.service = request->service, .note = cstr_or_empty(request->note)};
@@ -200,21 +231,39 @@ int notify_request_silence(struct notify *n, struct registry *r, const struct si
     }
     if (rc != 0)
         return rc;
+    bool is_setting = n->callbacks.submit != NULL && nodes_may_use(n->nodes, FEATURE_ALERT_SETTINGS);
+    if (is_setting) {
+        silence.storage = SILENCE_UNSAVED;
+        silence.author = access_name(request->client);
+    }
     rc = notify_silence(n, &silence, t, e);
     if (rc != 0)
         return rc;
-    quota_count_value(r, actor, strlen(silence.note), t->now_ms);
+    char folded[SERVICE_NAME_MAX + 1];
+    label_fold(request->service, folded);
+    if (is_setting)
+        *out = setting_event(n, folded, find(n, folded), actor);
+    if (!is_setting || duration_ms == 0) /* The registry counts only the settings that it writes. */
+        quota_count_value(r, actor, strlen(silence.note), t->now_ms);
     if (n->callbacks.log_silence != NULL)
         n->callbacks.log_silence(request);
     return 0;
 }
 
-void silence_restore(struct notify *n, const char *service, const char *value, size_t len)
+void silence_restore(struct notify *n, enum silence_storage storage, const char *service, const char *value, size_t len)
 {
-    char text[SILENCE_VALUE_MAX] = "", folded[SERVICE_NAME_MAX + 1];
-    if (notify_check_pattern(service, NULL) != 0 || len >= sizeof(text))
+    char copy[SILENCE_VALUE_MAX] = "", folded[SERVICE_NAME_MAX + 1];
+    if (notify_check_pattern(service, NULL) != 0 || len >= sizeof(copy))
         return;
-    memcpy(text, value, len);
+    const struct silence *old = find(n, label_fold(service, folded));
+    if (storage == SILENCE_IN_KV && old != NULL && old->storage != SILENCE_IN_KV)
+        return;
+    char *text = memcpy(copy, value, len);
+    const char *author = NULL;
+    if (storage == SILENCE_SAVED && len > 0)
+        author = strsep(&text, " ");
+    if (text == NULL)
+        return;
     if (text[0] != '\0' && !ascii_is_digit(text[0]))
         return;
     uint64_t until_us = number_at_start(text); /* An empty value yields 0, which removes the silence. */
@@ -231,7 +280,7 @@ void silence_restore(struct notify *n, const char *service, const char *value, s
     if (strlen(note) > SILENCE_NOTE_MAX)
         return;
     const struct notify_silence silence = {
-        .service = label_fold(service, folded), .until_us = until_us, .note = note, .token = token};
+        .service = folded, .until_us = until_us, .note = note, .token = token, .author = author, .storage = storage};
     (void)!apply(n, &silence, NULL); /* on failure, the service's alerts are merely not silenced */
 }
 
@@ -240,8 +289,14 @@ void silences_tick(struct notify *n, const struct loop_time *t)
     LIST_FOR_EACH_SAFE (struct silence, s, &n->silences, link) {
         if (s->until_us > t->wall_us)
             continue;
-        if (n->is_leader)
-            save(n, s->service, NULL);
+        if (n->is_leader && s->storage == SILENCE_IN_KV) {
+            save_in_kv(n, s->service, NULL);
+        } else if (n->is_leader) {
+            const struct event deletion = setting_event(n, s->service, NULL, NULL);
+            drop(n, s);
+            n->callbacks.submit(n->callbacks.arg, &deletion);
+            return; /* That may have changed the list. It also causes another tick. */
+        }
         drop(n, s);
     }
 }
@@ -263,7 +318,11 @@ bool notify_silence_at(const struct notify *n, size_t index, struct notify_silen
 {
     LIST_FOR_EACH (const struct silence, s, &n->silences, link) {
         if (index == 0) {
-            *out = (struct notify_silence){.service = s->service, .until_us = s->until_us, .note = s->note};
+            *out = (struct notify_silence){.service = s->service,
+                                           .until_us = s->until_us,
+                                           .note = s->note,
+                                           .author = s->author,
+                                           .storage = s->storage};
             return true;
         }
         index--;

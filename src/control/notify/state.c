@@ -203,7 +203,7 @@ bool notify_parse_key(const char *key, char id[NOTIFY_NOTIFIER_ID_MAX + 1], unsi
 void notify_load(struct notify *n, uint64_t notifiers, const char *key, const void *value, size_t len)
 {
     if (ascii_has_prefix(key, NOTIFY_SILENCE_KEY)) {
-        silence_restore(n, key + strlen(NOTIFY_SILENCE_KEY), value, len);
+        silence_restore(n, SILENCE_IN_KV, key + strlen(NOTIFY_SILENCE_KEY), value, len);
         return;
     }
     char id[NOTIFY_NOTIFIER_ID_MAX + 1];

@@ -136,6 +136,7 @@ static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms,
     case EVENT_TOKEN:
         return token_event(r, ev, now_ms, out);
     case EVENT_DISMISS:
+    case EVENT_SILENCE:
         return setting_submit(r, ev, ev->u.setting, now_ms, out);
     case EVENT_PROBE_RESULT:
         return probe_event(r, ev, now_ms, out);

@@ -75,6 +75,7 @@ enum event_type {
     EVENT_CONFIG,         /* Replaces the shared settings. Submit EVENT_SYNC first. */
     EVENT_TOKEN,          /* Submit EVENT_SYNC first. The caller has checked the rights that it grants. */
     EVENT_DISMISS,        /* Writes u.setting, which control/notify has prepared. */
+    EVENT_SILENCE,        /* Likewise. */
     EVENT_PROBE_RESULT,   /* A health probe has finished. */
     EVENT_SESSION_CLOSED, /* A client connection has closed. */
     EVENT_SYNC,           /* Requests a reply once this node has applied all earlier commits of the cluster. */

@@ -55,7 +55,7 @@ def test_silence(server):
     assert s.cli("silence", "wbe", "0").stderr == "warning: service wbe has no registered instances\n"
     assert s.cli("silence", "db-*", "30").stderr == ""
     head, web, db = s.cli("silence").stdout.splitlines()
-    assert re.fullmatch(r"web +(2h|1h59m|71\d\ds|119m) +deploying", web) and db.startswith("db-* ")
+    assert re.fullmatch(r"web +(2h|1h59m|71\d\ds|119m) +anonymous +deploying", web) and db.startswith("db-* ")
     s.cli("silence", "web", "0")
     assert [x["service"] for x in json.loads(s.cli("silence", "--json").stdout)] == ["db-*"]
     assert s.cli("silence", "web", check=False).returncode == 2

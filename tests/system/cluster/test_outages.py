@@ -58,8 +58,8 @@ def contents(path):
 def test_empty_values_are_replicated(cluster):
     """Under UBSan, this detects a NULL pointer in place of an empty value."""
     c = cluster(nodes=1)
-    c[0].call("SILENCE", "web", "1h")
-    wait_until(lambda: c.etcd.keys("/rollcall/state/all/silence/"))
+    c.etcd.ctl("put", "/rollcall/state/all/silence/web", "version 1\n9999999999999999 as in release 1.0")
+    wait_until(lambda: c[0].call("SILENCE"))
     c[0].call("SILENCE", "web", "0")
     wait_until(lambda: not c.etcd.keys("/rollcall/state/all/silence/"))
     for key in ("leader", "last", "nodes/x", "instances/web/x"):

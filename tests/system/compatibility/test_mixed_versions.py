@@ -121,6 +121,16 @@ def follow_a_backend(owner, other, service, host):
         wait_served(both, service, STEADY, host.address)
 
 
+def test_silences_reach_an_old_node_and_a_dismissal_is_refused(mixed):
+    new = mixed["new"]
+    new.call("SILENCE", "web", "1h")
+    wait_until(lambda: mixed["old"].call("SILENCE"))
+    new.call("REGISTER", "web", STEADY, 80, "ID", "a")
+    new.call("DEREGISTER", "web", "a", "CRASHED")
+    assert "once all nodes run release 1.1" in new.cli("alerts", "dismiss", check=False).stderr
+    assert_nothing_was_rejected(mixed.values())
+
+
 def test_nodes_proxy_and_confirm_in_both_directions(backend_host, mixed):
     for owner, other in (mixed["old"], mixed["new"]), (mixed["new"], mixed["old"]):
         follow_leases_and_reports(owner, other, f"reported-{owner.node}")

@@ -307,9 +307,14 @@ enum http_outcome api_silence(struct http_call *call)
         return http_fail(call, 400, "missing duration parameter; example: ?duration=2h (0 ends a silence)");
     if (s->notify == NULL)
         return http_fail(call, 503, "alerts are not available");
-    int rc = notify_request_silence(s->notify, s->deps->registry, &request, s->time, &e);
-    if (rc != 0)
-        return http_fail(call, status_of(rc), "%s", e.text);
+    if (call->step == 0) {
+        call->event = (struct event){.type = EVENT_SYNC};
+        int rc = notify_request_silence(s->notify, s->deps->registry, &request, s->time, &call->event, &e);
+        if (rc != 0)
+            return http_fail(call, status_of(rc), "%s", e.text);
+        if (call->event.type == EVENT_SILENCE)
+            return HTTP_EVENT;
+    }
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;
     struct writer w = writer_json(&j);

@@ -211,7 +211,9 @@ const struct api_type api_native_types[] = {
         {"service", "string", "A name or a pattern."},
         {"until_us", "integer", TIME},
         {"remaining_ms", "integer", NULL},
-        {"note", "string", NULL})},
+        {"note", "string", NULL},
+        {"author", "string", "The name of the token that has set it, or empty if that is unknown."},
+        {"saved", "boolean", "If false, it applies only on this node, and only until that restarts."})},
     {"OpenAPIDocument", .members = API_MEMBERS(
         {"openapi", "string", NULL})},
 

@@ -29,11 +29,11 @@ export async function silence(service) {
   if (entered) send_silence(`silence ${service}`, service, {...entered, duration: entered.duration.trim()})
 }
 
-function silence_row({service, remaining_ms, note}) {
+function silence_row({service, remaining_ms, note, saved}) {
   const end = () => send_silence(`end the silence of ${service}`, service, {duration: 0})
   const row = rows.silences.get(service) ??
     h("li", {}, h("span"), h("button", {type: "button", "aria-label": `End silence of ${service}`, onclick: end}, "End silence"))
-  setText(row.firstChild, `Alerts for ${service} are silenced for ${duration(remaining_ms)}${note ? `: ${note}` : "."}`)
+  setText(row.firstChild, `Alerts for ${service} are silenced for ${duration(remaining_ms)}${saved ? "" : " on this node only (not saved)"}${note ? `: ${note}` : "."}`)
   return row
 }
 

@@ -78,6 +78,13 @@ static void on_save(void *arg, const char *key, const void *value, size_t len)
         main_loop_wake(n->deps.main_loop); /* the store writes queued values only when the event loop polls it */
 }
 
+static void on_submit(void *arg, const struct event *ev)
+{
+    struct alerting *n = arg;
+    core_event(n->deps.core, ev, n->deps.time);
+    main_loop_wake(n->deps.main_loop);
+}
+
 /* Converts a wall clock time to minutes since local midnight, for quiet hours. */
 static unsigned on_minute(void *arg, uint64_t wall_us)
 {
@@ -245,6 +252,15 @@ static void restore_state(struct alerting *n, struct restore_scope scope)
     kv_fini(&all);
 }
 
+/* Applies the settings that the registry had before the alerts were loaded. */
+static void load_settings(struct alerting *n)
+{
+    const struct registry_setting *setting;
+    uint64_t cursor = 0;
+    while ((setting = registry_next_setting(core_deps(n->deps.core)->registry, &cursor)) != NULL)
+        notify_apply_setting(n->notify, setting, n->deps.time);
+}
+
 /* ── this node's role ── */
 
 /* Tells the scheduler whether this node leads, and through which notifiers it sends. Loads the history at the first
@@ -262,8 +278,10 @@ static void update_role(struct alerting *n)
                                         .notifiers = sending & ~was_sending};
     if (scope.has_history || scope.notifiers != 0)
         restore_state(n, scope);
-    if (!n->has_begun)
+    if (!n->has_begun) {
         alert_tracker_recall(n->tracker, n->deps.time->wall_us);
+        load_settings(n);
+    }
     n->has_begun = true;
     n->is_leader = is_leader;
     notify_set_leader(n->notify, is_leader);
@@ -486,8 +504,12 @@ static void unload(void *config)
 int notify_module_start(struct alerting *n, const struct notify_module_deps *deps,
                         const struct module_settings *settings, struct err *e)
 {
-    const struct notify_callbacks callbacks = {
-        .arg = n, .send = on_send, .save = on_save, .minute = on_minute, .log_silence = log_silence};
+    const struct notify_callbacks callbacks = {.arg = n,
+                                               .send = on_send,
+                                               .save = on_save,
+                                               .submit = on_submit,
+                                               .minute = on_minute,
+                                               .log_silence = log_silence};
     const struct notifiers_deps notifiers = {.loop = deps->loop, .sender = deps->node_name, .sent = on_sent, .arg = n};
     n->deps = *deps;
     n->certificates.report = report_certificate;

@@ -7,7 +7,8 @@
 static const char *const kind_names[N_SETTING_KINDS] = {[SETTING_OVERRIDE] = "override",
                                                         [SETTING_CONFIG] = "config",
                                                         [SETTING_TOKEN] = "token",
-                                                        [SETTING_DISMISSAL] = "dismissal"};
+                                                        [SETTING_DISMISSAL] = "dismissal",
+                                                        [SETTING_SILENCE] = "silence"};
 
 const char *setting_kind_name(enum setting_kind kind)
 {

@@ -22,6 +22,7 @@ enum setting_kind {
     SETTING_CONFIG,    /* See model/registry/setting/shared_config.h. */
     SETTING_TOKEN,     /* See model/registry/token/token.h. */
     SETTING_DISMISSAL, /* Opaque to the registry; see control/notify/dismissal.c. */
+    SETTING_SILENCE,   /* Likewise; see control/notify/silence.c. */
     N_SETTING_KINDS,
 };
 

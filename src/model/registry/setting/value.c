@@ -25,6 +25,7 @@ int setting_decode(const struct registry_setting *s, union setting_value *out, s
     case SETTING_TOKEN:
         return token_decode(s, &out->token, e);
     case SETTING_DISMISSAL:
+    case SETTING_SILENCE:
         return check_opaque(s, e);
     case N_SETTING_KINDS:
         break;
@@ -77,6 +78,8 @@ const char *setting_event_name(const struct registry_setting *s)
         return token_event_name(&value.token, is_deletion);
     case SETTING_DISMISSAL:
         return "alerts_dismissed";
+    case SETTING_SILENCE:
+        return is_deletion ? "silence_removed" : "silence_saved";
     case N_SETTING_KINDS:
         break;
     }

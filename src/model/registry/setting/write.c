@@ -33,7 +33,8 @@ static const struct setting_handler opaque_handler = {.merge = NULL};
 static const struct setting_handler *const handlers[N_SETTING_KINDS] = {[SETTING_OVERRIDE] = &override_handler,
                                                                         [SETTING_CONFIG] = &shared_config_handler,
                                                                         [SETTING_TOKEN] = &token_handler,
-                                                                        [SETTING_DISMISSAL] = &opaque_handler};
+                                                                        [SETTING_DISMISSAL] = &opaque_handler,
+                                                                        [SETTING_SILENCE] = &opaque_handler};
 
 struct setting_write {
     struct map_node node; /* In setting_table.in_flight while `sent` is set. */

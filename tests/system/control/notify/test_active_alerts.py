@@ -75,3 +75,19 @@ def test_dismissal_ends_the_alerts_of_instances_that_are_gone_at_all_nodes(clust
     c[1].stop()
     c[1].start()
     wait_until(lambda: active(c[1]) == remaining)
+
+
+def test_a_silence_says_whether_it_is_saved(cluster):
+    def silences(node):
+        return [(s["service"], s["author"], bool(s["saved"])) for s in map(pairs, node.call("SILENCE"))]
+
+    c = cluster(nodes=2)
+    assert rollcall(c[0], "silence", "db*", "1d12h") == rollcall(c[0], "silence", "brief*", "300ms") == ""
+    wait_until(lambda: c.etcd.keys("/rollcall/settings/silence/") == ["/rollcall/settings/silence/db*"])
+    c[1].stop()
+    c[1].start()
+    wait_until(lambda: silences(c[1]) == [("db*", "anonymous", True)])
+
+    c.etcd.members[0].kill()
+    assert "not saved" in rollcall(c[0], "--timeout", "20s", "silence", "web*", "2h")
+    assert silences(c[0]) == [("db*", "anonymous", True), ("web*", "anonymous", False)]

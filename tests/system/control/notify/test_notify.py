@@ -190,16 +190,16 @@ def saved_state(s):
 def test_state_of_an_unknown_version_is_reported_and_left_unchanged(server, first_line):
     s = server(config=CONFIG, options=SQLITE)
     register(s)
-    s.call("SILENCE", "db", "1h")
     report(s, "CRITICAL")
     wait_until(lambda: s.call("NOTIFY")[0][3] == 1, what="the delivery is recorded")
     s.stop()
     saved = saved_state(s)
-    assert sorted(saved) == ["all/notify/ops/00", "all/silence/db", "history/0000000000"]
+    assert sorted(saved) == ["all/notify/ops/00", "history/0000000000"]
     assert all(value.startswith(b"version 1\n") for value in saved.values())
     unknown = {key: value.replace(b"version 1\n", first_line) for key, value in saved.items()}
+    unknown["all/silence/db"] = first_line + b"9999999999999999 as in release 1.0"
     with store_file.edit(s.path("registry.db")) as db:
-        db.executemany("UPDATE kv SET value = ? WHERE key = ?", [(value, key) for key, value in unknown.items()])
+        db.executemany("INSERT OR REPLACE INTO kv (key, value) VALUES (?, ?)", unknown.items())
 
     s.start()
     for key in unknown:
@@ -211,16 +211,16 @@ def test_state_of_an_unknown_version_is_reported_and_left_unchanged(server, firs
     wait_until(lambda: "critical mail/a" in sum(notified(s), []), what="alerts are still sent")
     s.call("SILENCE", "mail", "1h")
     s.stop()
-    saved = saved_state(s)
-    assert saved.pop("all/silence/mail").startswith(b"version 1\n")
-    assert saved == unknown
+    assert saved_state(s) == unknown
+    s.start()
+    assert [event(silence)["service"] for silence in s.call("SILENCE")] == ["mail"]
 
 
 def test_silence_of_an_unknown_version_replaces_the_known_one(cluster):
     """Otherwise the leader would delete the key when the silence that it knows expires."""
     c = cluster(nodes=2)
     key = "/rollcall/state/all/silence/web"
-    c[0].call("SILENCE", "web", "1h")
+    c.etcd.ctl("put", key, "version 1\n9999999999999999 as in release 1.0")
     wait_until(lambda: all(node.call("SILENCE") for node in c), what="all nodes have the silence")
     c.etcd.ctl("put", key, "version 2\nforever")
     for node in c:

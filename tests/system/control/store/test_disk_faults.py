@@ -222,6 +222,14 @@ class WorstCase:
         return sizes[0]  # the file keeps its new size but not the data
 
 
+def test_a_silence_applies_on_a_full_disk_and_says_that_it_is_not_saved():
+    server, disk = faulty_server(seed=1)
+    with running(server) as s:
+        disk.fail("write", errno.ENOSPC)
+        assert "not saved" in s.cli("silence", "web*", "2h").stderr
+        assert s.cli("silence").stdout.splitlines()[1].endswith("(not saved)")
+
+
 def test_failed_sync_does_not_lose_later_writes():
     """A failed sync permanently loses the preceding unsynced writes, such as the liveness timestamp. Later commits must
     not depend on them."""

@@ -93,10 +93,12 @@ static void silences_are_listed(void **state)
     expect("SILENCE Db-* 2h \"a move\"\n", "+OK\r\n");
     expect("SILENCE web 30\n", "+OK\r\n");
     f.time.wall_us += 9000000;
-    expect("SILENCE\n",
-           "*2\r\n%4\r\n$7\r\nservice\r\n$4\r\ndb-*\r\n$8\r\nuntil_us\r\n:1700007200000000\r\n$12\r\n"
-           "remaining_ms\r\n:7191000\r\n$4\r\nnote\r\n$6\r\na move\r\n%4\r\n$7\r\nservice\r\n$3\r\nweb\r\n$8\r\n"
-           "until_us\r\n:1700000030000000\r\n$12\r\nremaining_ms\r\n:21000\r\n$4\r\nnote\r\n$0\r\n\r\n");
+    expect(
+        "SILENCE\n",
+        "*2\r\n%6\r\n$7\r\nservice\r\n$4\r\ndb-*\r\n$8\r\nuntil_us\r\n:1700007200000000\r\n$12\r\n"
+        "remaining_ms\r\n:7191000\r\n$4\r\nnote\r\n$6\r\na move\r\n$6\r\nauthor\r\n$0\r\n\r\n$5\r\nsaved\r\n#t\r\n"
+        "%6\r\n$7\r\nservice\r\n$3\r\nweb\r\n$8\r\nuntil_us\r\n:1700000030000000\r\n$12\r\nremaining_ms\r\n:21000\r\n"
+        "$4\r\nnote\r\n$0\r\n\r\n$6\r\nauthor\r\n$0\r\n\r\n$5\r\nsaved\r\n#t\r\n");
     expect("SILENCE db-* 0\n", "+OK\r\n");
     expect_start("SILENCE\n", "*1\r\n");
     expect_start("SILENCE web\n", "-BADARG missing duration; example:");
