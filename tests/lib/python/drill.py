@@ -15,7 +15,7 @@ import time
 import cluster_faults
 import drill_judge
 from drill_site import NAMES, Site
-from drill_steps import FAULTS, ORDINARY, STEPS
+from drill_steps import FAULTS, ORDINARY, STEPS, UNEVENTFUL
 
 ROUNDS = 3  # Each has one step of ordinary life and one fault.
 STEP_TIMEOUT_S = 300
@@ -35,6 +35,9 @@ def execute(site, plan):
             starts.append(time.monotonic())
             STEPS[name](site)
             site.settle()
+            if STEPS[name] in UNEVENTFUL:
+                site.record.uneventful.append((starts[-1], time.monotonic()))
+        time.sleep(drill_judge.GROUP_WAIT_S)  # The last messages are still to come.
     except (AssertionError, OSError) as error:
         return starts, str(error)
     return starts, None

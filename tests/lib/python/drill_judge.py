@@ -7,15 +7,20 @@ from itertools import groupby
 SAMPLE_S = 0.5
 MARGIN_S = 1.5  # added to every documented time, for the sampling and a busy machine
 RETURN_S = 3    # A backend that starts, recovers or is promoted is served within this time.
+GROUP_WAIT_S = 10  # of the notifier. It is below the default, so that the outages of a schedule outlast it.
+HANDOVER_S = 5  # Another server may have to take over the notifier.
 
 # working: {name: addresses that accepted a request}. answers: {name: {server: addresses}}, for the servers that
 # responded with something other than a failure.
 Sample = namedtuple("Sample", "at working answers")
 # Allows DNS to have a dead address for a name or, if `address` is None, to have no working one.
 Allowance = namedtuple("Allowance", "name address begin end")
+# One event of a message that the notifier has received, with the members of the webhook.
+Alert = namedtuple("Alert", "at event severity service id reason")
 Finding = namedtuple("Finding", "kind name begin seconds is_violation text")
 
 OUTAGE, DEAD_ADDRESS = "without a working address", "with a dead address"
+MISSED_ALERT, FALSE_ALERT = "of outage without one alert and one recovery", "of false alerts"
 
 
 @dataclass
@@ -23,6 +28,8 @@ class Record:
     samples: list = field(default_factory=list)
     allowances: list = field(default_factory=list)
     events: list = field(default_factory=list)  # (time, what the schedule did)
+    alerts: list = field(default_factory=list)
+    uneventful: list = field(default_factory=list)  # (begin, end) of the steps in which nothing fails
 
     def allows(self, name, address, at):
         return any(a.begin - MARGIN_S <= at <= a.end + MARGIN_S
@@ -70,7 +77,39 @@ def judge_dead_addresses(record):
                                 lambda sample: address in dead_addresses(sample, name))
 
 
-JUDGES = (judge_outages, judge_dead_addresses)
+def is_empty(sample, name):
+    return bool(sample.answers[name]) and not any(sample.answers[name].values()) and not sample.working[name]
+
+
+def judge_alerts(record):
+    """Finds outages that did not send exactly one critical message and one recovery, and alerts without a cause."""
+    def is_uneventful(at):
+        return any(begin <= at <= end for begin, end in record.uneventful)
+
+    delay_s = GROUP_WAIT_S + HANDOVER_S + MARGIN_S
+    for name in (name for name in record.samples[0].working if "." not in name):
+        for times in record.periods(lambda sample: is_empty(sample, name)):
+            seconds = len(times) * SAMPLE_S
+            if seconds <= delay_s or is_uneventful(times[0]):
+                continue
+            own = [a for a in record.alerts if (a.service, a.id) == (name, None) and a.at >= times[0]]
+            sent = [a.event for a in own if a.at <= times[-1] + RETURN_S + delay_s]
+            if sent != ["service_down", "service_up"]:
+                yield Finding(MISSED_ALERT, name, times[0], seconds, True,
+                              f"{name} was down for {seconds} s, and the notifier received {sent}")
+
+    latest = {(alert.service, alert.id): alert for alert in record.alerts}
+    looping = {alert.service for alert in record.alerts if "times in a row" in alert.reason}
+    for alert in (alert for alert in record.alerts if alert.severity != "info"):
+        # A crash loop and some alerts of the servers outlast their cause by five minutes.
+        remains = latest[alert.service, alert.id] is alert and alert.service not in {None, *looping}
+        if remains or is_uneventful(alert.at):
+            what = "never ended" if remains else "was sent although nothing had failed"
+            yield Finding(FALSE_ALERT, alert.service or "web", alert.at, 0, True,
+                          f"the alert {alert.event} of {alert.service} {alert.id} {what}: {alert.reason}")
+
+
+JUDGES = (judge_outages, judge_dead_addresses, judge_alerts)
 
 
 def judge(record):

@@ -3,7 +3,10 @@
 import asyncio
 import contextlib
 import functools
+import http.server
+import json
 import socket
+import socketserver
 import threading
 import time
 
@@ -11,7 +14,7 @@ import dns.message
 import dns.rcode
 
 from dns_client import records
-from drill_judge import SAMPLE_S, Sample
+from drill_judge import SAMPLE_S, Alert, Sample
 
 REACH_S = 1      # A host that acknowledges nothing for this long is dead.
 RESOLVE_S = 5    # A resolver gives up on a server after this time.
@@ -57,6 +60,31 @@ def addresses_in(response):
 async def resolve(name, node):
     response = await exchange(socket.SOCK_DGRAM, (node.address, 53), query_for(name), RESOLVE_S)
     return name, node.name, addresses_in(response)
+
+
+class AlertReceiver(http.server.BaseHTTPRequestHandler):
+    """Appends the events of each new webhook message to `server.alerts`."""
+
+    def do_POST(self):
+        message = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        if message["id"] not in self.server.seen:
+            self.server.seen.add(message["id"])
+            self.server.alerts.extend(Alert(time.monotonic(), *(event[key] for key in Alert._fields[1:]))
+                                      for event in message["events"])
+        self.send_response(204)
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+def receive_alerts(host, alerts):
+    """Starts a webhook receiver on `host`, and returns its URL."""
+    with host:
+        server = socketserver.TCPServer((host.address, 0), AlertReceiver)
+    server.alerts, server.seen = alerts, set()
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return "http://%s:%d/" % server.server_address
 
 
 class Observer(threading.Thread):

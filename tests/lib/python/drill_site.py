@@ -17,8 +17,8 @@ import processes
 from agent_process import Agent
 from certificates import ClusterCredentials, write_secret
 from cluster_failures import ETCD_ARGS
-from drill_judge import Allowance, Record
-from drill_observer import Observer
+from drill_judge import GROUP_WAIT_S, Allowance, Record
+from drill_observer import Observer, receive_alerts
 from hosts import NETWORK, Namespace
 from source_tree import source_path
 from waiting import TIMEOUT_S, wait_until
@@ -150,10 +150,17 @@ class Site(cluster_faults.Cluster):
 
     def start(self):
         super().start()
+        self.add_notifier()
         self.observer.start()
         for host in self.applications:
             self.boot(host)
         self.settle()
+
+    def add_notifier(self):
+        url = receive_alerts(self.client_host, self.record.alerts)
+        section = f"\n[notify drill]\ntype = webhook\nurl = {url}\ngroup_wait = {GROUP_WAIT_S}s\n"
+        path = write_secret(self.directory / "shared.conf", self.admin("config", "show") + section)
+        self.admin("config", "apply", str(path))
 
     def admin(self, *words):
         """Runs a command of the client as an administrator, and returns its output."""

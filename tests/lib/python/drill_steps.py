@@ -142,6 +142,14 @@ def crash_backend(site):
     recover(site, instance)
 
 
+def lose_service(site):
+    """The outage is long enough that it must send an alert."""
+    [instance] = site.select(name="mail")
+    crash(site, instance, EXIT_S)
+    time.sleep(25)
+    recover(site, instance)
+
+
 def restart_a_server(site):
     restart_server(site, site.rng.choice(site.nodes))
     time.sleep(5)
@@ -293,7 +301,8 @@ def overwrite_instance(site):
     time.sleep(20)
 
 
-ORDINARY = (deploy, reboot, slow_backends, crash_backend, restart_a_server, restart_agent, lose_host)
+ORDINARY = (deploy, reboot, slow_backends, crash_backend, lose_service, restart_a_server, restart_agent, lose_host)
 FAULTS = (block_one_host, block_all_hosts, expire_certificates, cut_off_drained, slow_handshakes, stall_backends,
           lose_two_servers, lose_host_without_etcd, freeze_primary, overwrite_instance)
+UNEVENTFUL = (deploy, reboot, slow_backends, restart_a_server, restart_agent)  # These must send no alert.
 STEPS = {step.__name__: step for step in ORDINARY + FAULTS}

@@ -6,7 +6,8 @@ import pytest
 
 import cluster_faults
 import drill
-from drill_judge import DEAD_ADDRESS, OUTAGE, SAMPLE_S, Allowance, Record, Sample, judge
+from drill_judge import (DEAD_ADDRESS, FALSE_ALERT, MISSED_ALERT, OUTAGE, SAMPLE_S, Alert, Allowance, Record, Sample,
+                         judge)
 
 # The schedule of `make check`. drill_steps.py has all steps.
 STEPS = ["deploy", "reboot", "restart_a_server", "restart_agent", "slow_backends", "block_one_host"]
@@ -53,6 +54,25 @@ HEALTHY = (10, "ab", ["ab", "ab"])
 def test_judges(phases, allowances, expected):
     findings = judge(record_of(HEALTHY, *phases, allowances=allowances))
     assert [(finding.kind, finding.seconds, finding.is_violation) for finding in findings] == expected
+
+
+DOWN, UP = ("service_down", "critical"), ("service_up", "info")
+
+
+@pytest.mark.parametrize("outage_s, is_clean, messages, expected", [
+    (30, False, [(20, DOWN), (50, UP)], []),
+    (30, False, [], [MISSED_ALERT]),
+    (30, False, [(20, DOWN)], [MISSED_ALERT, FALSE_ALERT]),
+    (30, False, [(15, DOWN), (20, UP), (25, DOWN), (50, UP)], [MISSED_ALERT]),
+    (8, False, [], []),
+    (30, True, [], []),
+    (30, True, [(20, DOWN), (50, UP)], [FALSE_ALERT]),
+], ids=["paged", "missed", "no recovery", "paged twice", "brief", "a clean stop", "a clean stop has paged"])
+def test_judge_of_alerts(outage_s, is_clean, messages, expected):
+    record = record_of(HEALTHY, (outage_s, "", ["", ""]), HEALTHY)
+    record.alerts = [Alert(at, *kind, "web", None, "") for at, kind in messages]
+    record.uneventful = [(0, 60)] if is_clean else []
+    assert [finding.kind for finding in judge(record)] == expected
 
 
 def test_failure_names_the_seed_and_the_step_and_has_a_timeline():
