@@ -8,7 +8,8 @@
  * - Revisions of changes strictly increase.
  * - The registry's counters match its contents.
  * - An instance whose lease has expired is in the state `lost` or has a pending operation. In protection mode it stays
- *   `lost` for at most protect_time. Otherwise only a plain drain or a failing store keeps it `lost`.
+ *   `lost` for at most protect_time. Otherwise it is never `lost`, provided that the store accepts all writes.
+ *   The exception is a plain drain, which outlasts the lease.
  * - Protection mode is active only while the healthy share of instances is below the threshold, and starts with the
  *   failure of a served instance. It lasts at most protect_time in total until the service has been healthy for that
  *   long. An instance that is draining or has never passed its checks is not served.
@@ -253,7 +254,7 @@ static void check_instance(const struct instance *i, uint64_t counted[3])
     expect(c->exists && c->state == i->state);
     expect(!c->is_static || (c->has_file && !c->is_stored && i->deadline_ms == UINT64_MAX && c->n_pending == 0));
     expect(i->deadline_ms == UINT64_MAX || i->deadline_ms + WHEEL_TICK_MS > m->now_ms || i->state == STATE_LOST ||
-           c->n_pending > 0);
+           c->n_pending > 0 || (i->state == STATE_DRAINING && (i->drains & DRAIN_PLAIN) != 0));
     expect(i->state != STATE_LOST || instance_end_ms(i) + WHEEL_TICK_MS > m->now_ms || c->n_pending > 0 ||
            c->is_rejected);
     expect(i->state != STATE_HELD || m->now_ms < c->held_since_ms + c->hold_max_ms + WHEEL_TICK_MS || c->n_pending > 0);

@@ -253,7 +253,7 @@ static void finish(void)
     }
     expect(n_idle > 0);
     for (size_t i = 0; i < IDS; i++) {
-        bool keeps_drain = m->rows[i].state == STATE_LOST && (m->rows[i].drains & DRAIN_PLAIN) != 0;
+        bool keeps_drain = m->rows[i].state == STATE_DRAINING && (m->rows[i].drains & DRAIN_PLAIN) != 0;
         expect(m->rows[i].spec == NULL || keeps_drain);
     }
     for (size_t i = 0; i < m->n_requests; i++)

@@ -24,7 +24,7 @@ enum instance_state {
     STATE_MAINTENANCE, /* The host is drained. This state is never stored. */
     /* Excluded from DNS by flap suppression. */
     STATE_HELD,
-    /* The lease has expired, but the instance is retained (instance_retention_ms) or its delete has failed. */
+    /* The lease has expired, but the instance is retained for protection mode or its delete has failed. */
     STATE_LOST,
 };
 extern const char *const instance_state_names[];        /* Indexed by the enum, and terminated by NULL. */
@@ -208,27 +208,27 @@ bool instance_is_last_of_a_name(const struct instance *i, instance_test_fn *coun
  * an overdue renewal, and every critical one is adaptive and has failed for less than about 30 s. If so, *kind is
  * FAILURE_REFUSED if any of them was refused, and otherwise FAILURE_TIMEOUT. */
 bool instance_has_failed_fast(const struct instance *i, uint64_t now_ms, enum failure_kind *kind);
-/* Returns whether an operator has drained the instance of a client that keeps renewing. That client would register it
- * again after an expiry, without the drain. Its own drain is DRAIN_STOPPING. */
+/* Returns whether the instance stays `draining` after its lease, because its client would otherwise register it again
+ * without the operator's drain. A client without a holder may have made that drain itself. */
 static inline bool instance_keeps_drain(const struct instance *i)
 {
-    return (i->drains & DRAIN_PLAIN) != 0 && attribute_count(i->spec, ATTRIBUTE_HOLDER) > 0;
+    bool has_plain_drain = (i->drains & DRAIN_PLAIN) != 0 && i->state != STATE_LOST;
+    return has_plain_drain && attribute_count(i->spec, ATTRIBUTE_HOLDER) > 0;
 }
-/* Returns for how long lease expiry leaves the instance in STATE_LOST, for its drain or for protection mode. */
-static inline uint32_t instance_retention_ms(const struct instance *i)
+/* Returns whether lease expiry leaves the instance in STATE_LOST, for protection mode, instead of removing it. */
+static inline bool instance_is_retained(const struct instance *i)
 {
-    if (instance_keeps_drain(i))
-        return SILENCE_MAX_S * 1000;
     bool is_drained = i->drains != 0 || i->is_host_drained;
-    bool may_be_protected = i->service->policy.protect_threshold > 0 && i->has_passed && !is_drained;
-    return may_be_protected ? i->service->policy.protect_time_ms : 0;
+    return i->service->policy.protect_threshold > 0 && i->has_passed && !is_drained;
 }
 /* Returns when the instance is removed unless renewed: lease expiry plus any retention, or UINT64_MAX for never. */
 static inline uint64_t instance_end_ms(const struct instance *i)
 {
     if (i->deadline_ms == UINT64_MAX)
         return UINT64_MAX;
-    return i->deadline_ms + instance_retention_ms(i);
+    if (instance_keeps_drain(i))
+        return i->deadline_ms + SILENCE_MAX_S * 1000;
+    return i->deadline_ms + (instance_is_retained(i) ? i->service->policy.protect_time_ms : 0);
 }
 /* Returns when the instance's flap suppression or lost state times out, or UINT64_MAX if it has no such timeout. */
 uint64_t instance_state_end_ms(const struct instance *i);

@@ -15,7 +15,7 @@
 /* Returns when the instance's records expire without a renewal (lease clock). */
 static uint64_t expiry_of(const struct instance *i)
 {
-    if (i->state == STATE_LOST)
+    if (i->state == STATE_LOST || instance_keeps_drain(i))
         return instance_end_ms(i);
     return i->deadline_ms;
 }

@@ -25,8 +25,6 @@ static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_M
     const struct instance *i = x->u.change.instance;
     enum instance_state old_state = x->u.change.old_state;
     enum instance_state new_state = x->u.change.new_state;
-    if (new_state == STATE_LOST && instance_keeps_drain(i))
-        return "lease expired; the instance is retained for a day, so that its drain lasts";
     if (i->drains != 0)
         return "DRAIN";
     bool was_in_maintenance = old_state == STATE_MAINTENANCE;
@@ -36,7 +34,7 @@ static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_M
     if (i->owner != NULL)
         return effect_health_reason(x, out);
     if (new_state == STATE_LOST) {
-        if (instance_retention_ms(i) > 0)
+        if (instance_is_retained(i))
             return "lease expired; the instance is retained for protect_time";
         return "lease expired, but the removal could not be written to the store";
     }

@@ -152,7 +152,7 @@ enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms)
     if (e->pub.state == STATE_LOST)
         return STATE_LOST;
     bool is_expired = e->pub.deadline_ms <= now_ms;
-    if (is_expired && instance_retention_ms(&e->pub) > 0)
+    if (is_expired && instance_is_retained(&e->pub))
         return STATE_LOST;
     if (e->pub.drains != 0)
         return STATE_DRAINING;

@@ -24,6 +24,8 @@ static uint64_t timeout_ms(const struct entry *e, uint64_t now_ms)
         end_ms = now_ms + RETRY_MS;
     if (e->pub.state == STATE_LOST) /* The lease has already expired, and a failed delete waits for its retry. */
         end_ms = MAX(end_ms, (uint64_t)e->retry_ms);
+    else if (instance_keeps_drain(&e->pub))
+        end_ms = MIN(end_ms, instance_end_ms(&e->pub));
     else
         end_ms = MIN(end_ms, e->pub.deadline_ms);
     end_ms = MIN(end_ms, MAX(silence_due_ms(e), (uint64_t)e->retry_ms));
