@@ -12,6 +12,7 @@ import cluster_failures
 import cluster_faults
 from certificates import reload
 from cluster_faults import HEALING_S, NODES, PORT
+from drill_judge import RETURN_S
 from drill_site import SERVICES, Instance
 
 # From health-checks.md, cluster-failures.md and application-hosts.md.
@@ -257,6 +258,7 @@ def lose_two_servers(site):
     recover(site, second)
     time.sleep(5)
     site.note("the servers boot")
+    site.allow(first.names[1:], None, RETURN_S + 2)  # They start with the stored state, until the agent's next report.
     for step in power_on:
         step()
     time.sleep(RECONNECT_S)
