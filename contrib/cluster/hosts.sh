@@ -422,7 +422,8 @@ list_leases() { # NAME
         as_admin alerts --json 2>/dev/null | jq '.[]' || : # A server of release 1.0 lacks the command.
         list_instances as_admin "${services[@]}"
     } | jq -r --arg token "host-$1" '
-        select((.lease_ms > 0 or .gone) and (.author // "" | test(":\($token)(\\.node)?$"))) | "\(.service) \(.id)"'
+        select(.lease_ms > 0 or (.gone and .id)) | select(.author // "" | test(":\($token)(\\.node)?$"))
+        | "\(.service) \(.id)"'
 }
 
 # The leases would expire and raise alerts. While the token is valid, an agent would register the instances again.
