@@ -82,7 +82,8 @@ def measure(store, per_service, is_reachable, args, directory):
 
         cpu, start, fewest = machine.cpu_seconds(server.pid), time.monotonic(), len(clients) * PER_HOST
         while time.monotonic() < start + args.seconds:
-            fewest = min(fewest, int(server.info()["state_passing"]))
+            info = server.info()
+            fewest = min(fewest, int(info["state_passing"]) + int(info["state_warning"]))
             if is_reachable:  # Otherwise the queue is full, so the kernel drops the probes.
                 close_connections(listener)
             time.sleep(0.1)

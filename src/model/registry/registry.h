@@ -168,8 +168,8 @@ struct silence_counts {
     bool is_mass;               /* Most of them, and at least two, are silent. */
 };
 struct silence_counts registry_silence_counts(const struct registry *r);
-/* Calls `report`, which must not change the registry, for each host that is silent, or may have been at the previous
- * call. Call it regularly, because it also frees the hosts that have no instance. */
+/* Calls `report`, which must not change the registry, for each host that has a silent client, or may have had one at
+ * the previous call. Call it regularly, because it also frees the hosts that have no instance. */
 typedef void host_report_fn(void *arg, const char *host, bool is_silent, uint32_t n_instances);
 void registry_report_hosts(struct registry *r, host_report_fn *report, void *arg);
 

@@ -412,6 +412,7 @@ static void do_write(struct registry_fixture *w, const struct words *a)
         ev.u.report.status = parse_status(a->at[3]);
         ev.u.report.note = a->n > 4 ? a->at[4] : NULL;
         ev.u.report.check = script_option(a, "check", 0);
+        ev.u.report.is_provisional = script_option(a, "provisional", 0) != NULL;
     }
     script_step(w, &ev);
 }

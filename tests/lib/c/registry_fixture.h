@@ -10,7 +10,8 @@
  *     register SERVICE ID|- ADDRESS PORT [ttl= weight= priority= tag= meta=k=v port=name:number check=
  *                                         session= imported=yes check_tags=a,b author= holder= keeper= silent=]
  *     renew SERVICE ID | deregister SERVICE ID [hold=T] | drain SERVICE ID | undrain SERVICE ID
- *     report SERVICE ID STATUS [note check=] | probe SERVICE ID INDEX STATUS [output] [epoch=N] | close SESSION
+ *     report SERVICE ID STATUS [note check= provisional=yes]
+ *     probe SERVICE ID INDEX STATUS [output] [epoch=N] | close SESSION
  *     set SERVICE [ID] [weight= priority= answer= reset=yes force=yes] | host HOST [reason= reset=yes]
  *                                changes an override; these, the requests above and `replicate` accept by=ACTOR
  *     restore-setting KEY VALUE  loads a stored override; a ';' in VALUE stands for a newline

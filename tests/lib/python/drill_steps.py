@@ -20,6 +20,7 @@ EXIT_S = 0.5      # The process dies, and it has an HTTP check or is the child o
 PROBED_S = 8      # The host dies, and the servers run the check.
 SILENT_S = 13     # The host dies, and the servers have no check.
 LAST_S = 40       # Less than half of the service would remain.
+WANDER_S = 7      # Two servers are dead, and an agent tries them too before each report to the third.
 PROMOTION_S = 6   # The primary's host freezes, and a replica is promoted.
 LEASE_SLACK_S = 3
 
@@ -132,6 +133,7 @@ def slow_backends(site):
     time.sleep(10)
     for flag in flags:
         flag.unlink()
+    time.sleep(10)  # The interval of the checks has grown to this, which would delay the next step's failover.
 
 
 def crash_backend(site):
@@ -185,8 +187,9 @@ def block_all_hosts(site):
         time.sleep(FAULT_S)
         restart_server(site, site.rng.choice(site.nodes))
         time.sleep(5)
-        crash(site, instance, SILENT_S)
-        time.sleep(SILENT_S + 5)
+        allowed_s = SILENT_S if is_spare(instance) else LAST_S
+        crash(site, instance, allowed_s)
+        time.sleep(allowed_s + 5)
     time.sleep(RECONNECT_S)
     recover(site, instance)
 
@@ -252,8 +255,9 @@ def lose_two_servers(site):
     power_on = [cluster_failures.power_off(site, n) for n in victims]
     time.sleep(RECONNECT_S)
     recover(site, first)
-    time.sleep(5)
-    crash(site, second, EXIT_S)
+    site.allow(first.names[1:], None, WANDER_S)
+    time.sleep(WANDER_S + 2)
+    crash(site, second, WANDER_S)
     time.sleep(15)
     recover(site, second)
     time.sleep(5)
@@ -265,12 +269,12 @@ def lose_two_servers(site):
 
 
 def lose_host_without_etcd(site):
-    """A server without etcd keeps the last instance of a service after timeouts."""
+    """A server without etcd keeps the last instance of a service or a tag after timeouts."""
     site.note("etcd dies")
     start_etcd = cluster_failures.everywhere(cluster_faults.kill_member)(site, 0)
     time.sleep(5)
     host = site.rng.choice(site.applications)
-    power_off(site, host, lambda instance: LAST_S if is_spare(instance) else FAULT_S + RECONNECT_S + 2)
+    power_off(site, host, lambda i: LAST_S if is_spare(i) and not i.has_tag else FAULT_S + RECONNECT_S + 2)
     time.sleep(FAULT_S)
     site.note("etcd starts")
     start_etcd()

@@ -152,6 +152,17 @@ def test_one_silent_host_keeps_only_what_is_needed(site):
     wait_until(lambda: site.serves(sole=[]), what="the lease of a revoked token expires")
 
 
+def test_a_dead_agent_raises_an_alert_beside_a_live_client(server, start_agent, tmp_path):
+    s = server(options={"registry.lease_default": "4s"})
+    with listener() as sock, CliProcess(s, "register", "--keep", "live", "127.0.0.2", 80) as client:
+        put(tmp_path / "services.d", "web.json", {"name": "web", "address": "127.0.0.1", "port": port_of(sock)})
+        agent = start_agent(s)
+        wait_states(s, "web", "passing")
+        client.wait_line("registered")
+        agent.kill()
+        wait_until(lambda: "host localhost" in s.cli("alerts").stdout)
+
+
 def test_an_operators_drain_outlasts_the_lease(server, start_agent, tmp_path):
     s = server(registry=f"127.0.0.1:{free_port()}", options={"registry.lease_default": "2s", "store.type": "sqlite"})
     put(tmp_path / "services.d", "web.json", {"name": "web", "address": "127.0.0.2"})

@@ -420,7 +420,7 @@ static void report_host(void *arg, const char *host, bool is_silent, uint32_t n_
         .subject = subject, .severity = SEVERITY_WARNING, .is_cluster_wide = true, .is_removed = n_instances == 0};
     if (is_silent)
         c.reason =
-            "its agent or client has stopped renewing; its instances stay only while the server can confirm them";
+            "its agent or a client has stopped renewing; its instances stay only while the server can confirm them";
     alerting_report(arg, &c);
 }
 
@@ -434,7 +434,7 @@ static void check_hosts(struct alerting *n)
         const char *cause = "a blocked registration port, a network fault or a change of tokens";
         if (certificates_have_expired(&n->certificates, n->deps.time->wall_us))
             cause = "an expired certificate";
-        snprintf(reason, sizeof(reason), "%u of %u hosts have stopped renewing; the likely cause is %s",
+        snprintf(reason, sizeof(reason), "at least %u of %u hosts have stopped renewing; the likely cause is %s",
                  counts.n_silent, counts.n_hosts, cause);
         c.reason = reason;
     }

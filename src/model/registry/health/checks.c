@@ -9,6 +9,7 @@
 #include "model/registry/health/fail_fast.h"
 #include "model/registry/health/flap.h"
 #include "model/registry/lease/overdue.h"
+#include "model/registry/lease/silence.h"
 #include "model/registry/private.h"
 #include "model/registry/quota/enforce.h"
 
@@ -135,6 +136,8 @@ enum instance_state entry_health(const struct entry *e, uint64_t now_ms)
     enum instance_state state = health_state(e->pub.checks);
     if (state != STATE_STARTING && entry_is_suppressed(e, now_ms))
         return STATE_HELD;
+    if (state == STATE_PASSING && silence_is_in_doubt(&e->pub))
+        return STATE_WARNING;
     return state;
 }
 

@@ -13,6 +13,7 @@ struct client_host {
     struct map_node node;
     struct list reportable;
     uint32_t n_instances, n_silent;
+    bool is_gone; /* Its last instance has left during a mass silence. It still counts, or that would end by itself. */
     char name[];
 };
 
@@ -69,9 +70,16 @@ int hosts_prepare(struct registry *r, const struct instance_spec *d)
     return 0;
 }
 
-static bool is_silent(const struct client_host *host)
+/* Adds the host to the totals, or with a `change` of -1 takes it out. */
+static void count_host(struct client_hosts *h, const struct client_host *host, int change)
 {
-    return host->n_instances > 0 && host->n_silent >= host->n_instances;
+    if (host->n_instances == 0 && !host->is_gone)
+        return;
+    h->n_hosts += (uint32_t)change;
+    if (host->n_silent >= host->n_instances)
+        h->n_silent += (uint32_t)change;
+    if (host->is_gone)
+        h->n_gone += (uint32_t)change;
 }
 
 static void add(uint32_t *n, int change)
@@ -95,21 +103,22 @@ void hosts_count(struct registry *r, struct service *s, const struct instance_sp
     struct client_host *host = host_get(r, spec_keeper_host(d));
     if (host == NULL)
         return;
-    h->n_hosts -= host->n_instances > 0;
-    h->n_silent -= is_silent(host);
+    bool is_in_mass_silence = spec_is_silent(d) && registry_silence_counts(r).is_mass;
+    count_host(h, host, -1);
     add(&host->n_instances, change);
     if (spec_is_silent(d))
         add(&host->n_silent, change);
-    h->n_hosts += host->n_instances > 0;
-    h->n_silent += is_silent(host);
-    if (is_silent(host) || host->n_instances == 0)
+    host->is_gone = host->n_instances == 0 && is_in_mass_silence;
+    count_host(h, host, 1);
+    if (host->n_silent > 0 || host->n_instances == 0)
         list_move(&h->reportable, &host->reportable);
 }
 
 struct silence_counts registry_silence_counts(const struct registry *r)
 {
     const struct client_hosts *h = &r->hosts;
-    bool is_mass = h->n_silent >= 2 && 2 * h->n_silent > h->n_hosts;
+    bool is_majority = h->n_silent >= 2 && 2 * h->n_silent > h->n_hosts;
+    bool is_mass = is_majority && h->n_silent > h->n_gone; /* It ends with the last silent instance. */
     return (struct silence_counts){.n_hosts = h->n_hosts, .n_silent = h->n_silent, .is_mass = is_mass};
 }
 
@@ -125,13 +134,17 @@ void registry_report_hosts(struct registry *r, host_report_fn *report, void *arg
     struct client_hosts *h = &r->hosts;
     if (h->claims == NULL)
         return;
+    bool is_mass = registry_silence_counts(r).is_mass;
     LIST_FOR_EACH_SAFE (struct client_host, host, &h->reportable, reportable) {
-        report(arg, host->name, is_silent(host), host->n_instances);
-        if (is_silent(host))
+        if (host->is_gone && is_mass)
+            continue;
+        report(arg, host->name, host->n_silent > 0, host->n_instances);
+        if (host->n_silent > 0)
             continue;
         list_remove(&host->reportable);
         if (host->n_instances > 0)
             continue;
+        count_host(h, host, -1);
         map_remove(&h->by_name, &host->node);
         free(host);
     }

@@ -10,12 +10,12 @@ struct registry;
 
 /* Start with zeros. */
 struct client_hosts {
-    struct map by_name;     /* Initialized on first use, like the other members. */
-    struct list reportable; /* The hosts that are new, silent or unused, or were at the last report. */
-    struct claim *claims;   /* A lossy table of the latest registration at each address and port. */
-    uint32_t n_hosts, n_silent;
-    uint32_t n_writes;      /* Silences that the store has yet to commit. */
-    uint64_t mass_until_ms; /* See hosts_are_mostly_silent. */
+    struct map by_name;                 /* Initialized on first use, like the other members. */
+    struct list reportable;             /* The hosts that are new, silent or unused, or were at the last report. */
+    struct claim *claims;               /* A lossy table of the latest registration at each address and port. */
+    uint32_t n_hosts, n_silent, n_gone; /* Each includes the next. */
+    uint32_t n_writes;                  /* Silences that the store has yet to commit. */
+    uint64_t mass_until_ms;             /* See hosts_are_mostly_silent. */
 };
 
 /* Allocates what hosts_count needs for the spec, until the next registry_report_hosts. Returns 0 or ERR_NOMEM. */

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/minmax.h"
+#include "base/text/ascii.h"
 #include "model/registry/emit.h"
 #include "model/registry/health/checks.h"
 #include "model/registry/lease/lease.h"
@@ -32,11 +33,23 @@ uint64_t silence_due_ms(const struct entry *e)
         return UINT64_MAX;
     if (e->pub.state == STATE_LOST || e->pub.drains != 0)
         return UINT64_MAX;
+    bool is_overlaid = e->pub.state == STATE_CRITICAL && e->pub.overlaid != STATE_NONE;
+    if (is_overlaid) /* A write would end the overlay, and serve the instance again. */
+        return UINT64_MAX;
     uint64_t limit_ms = d->lease_ms;
     if (renew_timeout_ms(d) != 0)
         limit_ms = MIN(limit_ms, renew_timeout_ms(d));
     uint64_t since_ms = MAX(renewed_ms(e), service_of(e)->registry->resumed_ms); /* A pause rejects renewals. */
     return since_ms + limit_ms * SILENT_PERCENT / 100;
+}
+
+/* Returns false if there is no port, or the agent checks the instance by UDP, so that TCP may always be refused. */
+static bool may_accept_tcp(const struct instance_spec *d)
+{
+    for (size_t k = 0; k < d->n_checks; k++)
+        if (ascii_has_prefix(d->more->checks[k].text, CHECK_DELEGATED "udp:"))
+            return false;
+    return d->port != 0;
 }
 
 /* Returns the value of SILENT, which says how the server can confirm the instance. */
@@ -48,7 +61,7 @@ static const char *choose_evidence(const struct instance *i)
     bool has_default_check = d->n_checks == 0 && i->service->policy.check != NULL; /* A probe would replace it. */
     if (has_default_check || d->n_checks == SPEC_CHECKS_MAX)
         return SILENT_UNPROBED;
-    return instance_is_healthy(i) && d->port != 0 ? SILENT_PROBED : SILENT_UNPROBED;
+    return instance_is_healthy(i) && may_accept_tcp(d) ? SILENT_PROBED : SILENT_UNPROBED;
 }
 
 struct silent_edit {
@@ -102,11 +115,29 @@ static bool is_heard(const struct instance *i)
     return !i->is_silent;
 }
 
+/* Returns whether the latest result of a health check is a failure, among the agent's checks or the server's. */
+static bool has_failing_check(const struct instance *i, bool is_delegated)
+{
+    for (size_t k = 0; k < instance_n_checks(i); k++) {
+        const struct check_spec *spec = &i->checks->specs[k];
+        if (spec->is_delegated == is_delegated && !spec->has_tag && i->checks->states[k].fall > 0)
+            return true;
+    }
+    return false;
+}
+
+bool silence_is_in_doubt(const struct instance *i)
+{
+    return i->is_silent && has_failing_check(i, false);
+}
+
 /* Returns whether this node has reason to believe that a healthy instance works. */
 static bool is_confirmed(const struct instance *i)
 {
     if (is_heard(i))
         return true;
+    if (i->owner != NULL) /* See silence_is_in_doubt. */
+        return i->state == STATE_PASSING && strcmp(attribute_text(i->spec, ATTRIBUTE_SILENT), SILENT_UNPROBED) != 0;
     for (size_t k = 0; k < instance_n_checks(i); k++) {
         const struct check_state *c = &i->checks->states[k];
         if (i->checks->specs[k].type != CHECK_TTL && c->has_succeeded && c->fall == 0)
@@ -163,7 +194,9 @@ static bool should_stay(struct registry *r, struct entry *e, uint64_t now_ms)
     struct instance_checks *checks = i->checks;
     bool is_mass_silence = hosts_are_mostly_silent(r, now_ms);
     bool is_healthy = instance_is_healthy(i) && instance_state_is_served(entry_health(e, now_ms));
-    if (!is_healthy || is_revoked(r, i) || checks->extended_s >= SILENCE_MAX_S)
+    if (!is_healthy || has_failing_check(i, true)) /* The agent's last word outweighs an open port. */
+        return false;
+    if (is_revoked(r, i) || checks->extended_s >= SILENCE_MAX_S)
         return false;
     if (spec_is_checked_by_server(i->spec, i->service->policy.check))
         return true;
@@ -203,8 +236,6 @@ uint32_t silence_patience_ms(const struct instance *i, const struct check_spec *
     bool is_port_probe = port != NULL && strcmp(check->text, PORT_PROBE) == 0;
     if (is_port_probe && !port->has_succeeded) /* A firewall may be the cause, so the lease decides as usual. */
         return UINT32_MAX;
-    if (is_port_probe && kind == FAILURE_REFUSED) /* The next program at this port may be another. */
-        return 0;
     bool is_mass_silence = registry_silence_counts(const_service_entry_of(i->service)->registry).is_mass;
     bool may_be_cut_off = kind == FAILURE_TIMEOUT && is_mass_silence;
     return may_be_cut_off && is_last_resort(i) ? UINT32_MAX : usual_ms;

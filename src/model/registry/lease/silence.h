@@ -11,6 +11,9 @@ uint64_t silence_due_ms(const struct entry *e);
 int silence_begin(const struct entry *e, struct instance_spec **out) MUST_CHECK;
 int silence_end(const struct entry *e, struct instance_spec **out) MUST_CHECK;
 
+/* Returns whether the instance is silent, and the owner's latest probe of it has failed. It is then `warning` instead
+ * of `passing`, so that no node counts on it. */
+bool silence_is_in_doubt(const struct instance *i);
 /* Returns whether the instance is to stay although its RENEW_TIMEOUT has ended. */
 bool silence_defers_overdue(struct registry *r, struct entry *e, uint64_t now_ms);
 /* Extends the expired lease of a silent instance that is to stay, and ends such an extension otherwise. */
