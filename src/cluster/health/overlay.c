@@ -18,13 +18,14 @@
 #include "model/registry/registry.h"
 #include "cluster/membership/messages.h"
 
-#define SCAN_MS        250
-#define REFRESH_MS     2000
-#define CURRENT_MS     5000  /* A report outranks this node's probes for this long, so one repetition may be lost. */
-#define PAUSE_MS       500   /* A shorter pause, such as a resync at startup, starts no probes. */
-#define SILENCE_MS     27000 /* As long as timeouts must last if the service cannot spare the instance. */
-#define SLICE          2000  /* Instances scanned per event loop iteration. */
-#define UNANSWERED_MAX 4096  /* The scan waits at this many messages, to leave room for proxied renewals. */
+#define SCAN_MS           250
+#define OVERDUE_MARGIN_MS 4000 /* An owner restarts RENEW_TIMEOUT when etcd is back, which it may notice late. */
+#define REFRESH_MS        2000
+#define CURRENT_MS        5000  /* A report outranks this node's probes for this long, so one repetition may be lost. */
+#define PAUSE_MS          500   /* A shorter pause, such as a resync at startup, starts no probes. */
+#define SILENCE_MS        27000 /* As long as timeouts must last if the service cannot spare the instance. */
+#define SLICE             2000  /* Instances scanned per event loop iteration. */
+#define UNANSWERED_MAX    4096  /* The scan waits at this many messages, to leave room for proxied renewals. */
 
 /* What is known about the health of an instance, apart from etcd. */
 struct finding {
@@ -446,7 +447,7 @@ static void start_scan(struct overlay *o)
     o->has_effects_to_undo = false;
     o->is_isolated = heartbeat_is_isolated(o->deps.membership);
     stand_ins_begin_scan(&o->stand_ins, lacks_etcd(o), now_ms < o->settled_ms);
-    silent_clients_begin_scan(&o->clients, lacks_etcd(o), now_ms < o->settled_ms);
+    silent_clients_begin_scan(&o->clients, lacks_etcd(o), now_ms < o->settled_ms + OVERDUE_MARGIN_MS);
     o->is_refresh = now_ms >= o->refresh_ms;
     if (!o->is_refresh)
         return;

@@ -260,7 +260,8 @@ def lose_two_servers(site):
     crash(site, second, WANDER_S)
     time.sleep(15)
     recover(site, second)
-    time.sleep(5)
+    site.allow(second.names[1:], None, WANDER_S)
+    time.sleep(WANDER_S + 2)
     site.note("the servers boot")
     site.allow(first.names[1:], None, RETURN_S + 2)  # They start with the stored state, until the agent's next report.
     for step in power_on:
