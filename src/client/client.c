@@ -3,6 +3,8 @@
  * Connection, resolution, timeout and protocol errors name the server's address. They close the connection, because a
  * late reply would be mistaken for the reply to the next request. An interrupt, such as a signal during `rollcall run`,
  * shortens the deadline but leaves a healthy server enough time to reply. */
+#include "config.h" /* _GNU_SOURCE */
+
 #include "client/client.h"
 
 #include <errno.h>
