@@ -385,7 +385,7 @@ void alerting_check_certificate(void *alerting, const char *name, uint64_t expir
 {
     struct alerting *n = alerting;
     certificates_report(&n->certificates, name, expiry_us, n->deps.time->wall_us);
-    if (certificates_have_expired(&n->certificates, n->deps.time->wall_us))
+    if (certificates_expiring(&n->certificates, n->deps.time->wall_us) > 0)
         n->certificate_check_ms = clock_earlier(n->certificate_check_ms, n->deps.time->mono_ms + RENEWAL_CHECK_MS);
 }
 
