@@ -24,10 +24,11 @@ struct fixture {
     unsigned renewing;         /* Backends whose clients are running. */
     uint64_t renew_us;
     const char *check; /* For CHECKED_AND_RENEWED. */
+    bool is_kept;      /* For RENEWED: each instance has a keeper, and a tag of its own. */
     unsigned hanging, refusing;
     bool is_cut[OTHER_HOST + 1];
     unsigned loss_permille;
-    bool has_lost_session;
+    bool has_lost_session, has_blamed_node;
     unsigned required; /* Backends that no node on a connected host may drop even briefly. */
 };
 
@@ -61,13 +62,15 @@ static void on_log(void *arg, struct node *n, const char *event, const char *sub
     struct fixture *f = arg;
     if (strcmp(event, "node_left") == 0)
         f->has_lost_session = true;
+    if (strcmp(event, "instance_unreachable") == 0)
+        f->has_blamed_node = true;
 }
 
 static void send_register(struct fixture *f, unsigned k, enum kind kind)
 {
     struct node *n = node(f, f->node[k]);
     char id[] = {(char)('1' + k), '\0'}, address[IP_ADDRESS_TEXT_MAX];
-    const char *check = "tcp://";
+    const char *check = "tcp://", *tag = id;
     snprintf(address, sizeof(address), "10.9.0.%u", f->host[k] + 1);
     struct spec_input in = {.id = id, .address = address, .port = id, .checks = &check, .n_checks = kind == CHECKED};
     if (kind == TAGGED) {
@@ -79,6 +82,12 @@ static void send_register(struct fixture *f, unsigned k, enum kind kind)
     } else if (kind == RENEWED) {
         in.lease_ms = 30000;
         in.renew_timeout = "10";
+        if (f->is_kept) {
+            in.holder = tag;
+            in.keeper = "app@10.9.0.99";
+            in.tags = &tag;
+            in.n_tags = 1;
+        }
     } else if (kind == CHECKED_AND_RENEWED) {
         check = f->check;
         in.n_checks = 1;
@@ -86,7 +95,7 @@ static void send_register(struct fixture *f, unsigned k, enum kind kind)
         in.renew_timeout = "10";
     }
     struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = id};
-    must(spec_new(&in, &(struct spec_limits){.checks = 1}, &ev.u.reg.spec, NULL) == 0);
+    must(spec_new(&in, &(struct spec_limits){.checks = 1, .tags = 1}, &ev.u.reg.spec, NULL) == 0);
     n->host.on_wake(&n->host);
     core_event(n->core, &ev, &n->time);
     spec_unref(ev.u.reg.spec);
@@ -565,6 +574,19 @@ static void slow_checks_outlast_spread_renewals(struct fixture *f)
     must(serves_after(f, 0, ALL));
 }
 
+/* The peers may reach a host that has just returned before the owner's next probe does. */
+static void recovery_raises_no_alert(struct fixture *f)
+{
+    begin(f, CHECKED, remote);
+    for (unsigned k = 0; k < 10; k++) {
+        f->hanging = 1;
+        must(serves_after(f, 10000 + rng_below(&f->t.rng, 10000), ALL - 1));
+        f->hanging = 0;
+        must(serves_after(f, 15000, ALL));
+    }
+    must(!f->has_blamed_node);
+}
+
 /* ── clients without checks ── */
 
 static void client_falls_silent(struct fixture *f)
@@ -612,6 +634,24 @@ static void downtime_does_not_count(struct fixture *f)
     }
 }
 
+/* Each instance is the last with its tag, so only a closed port removes it. */
+static void host_dies_without_etcd(struct fixture *f)
+{
+    f->is_kept = true;
+    begin(f, RENEWED, remote);
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    run(f, 5000);
+    f->renewing = ALL - 3;
+    f->hanging = 1;
+    must(serves_after(f, 25000, ALL - 1) && keeps_serving(f, 20000, ALL - 1));
+    f->hanging = 3;
+    must(serves_after(f, 7000, ALL - 3));
+    f->hanging = 1;
+    must(serves_after(f, 3000, ALL - 1));
+    etcd_model_set_quorum(f->t.nodes.etcd, true);
+    must(keeps_serving(f, 60000, ALL - 1));
+}
+
 #define SCENARIO(name)                                                                                                 \
     {                                                                                                                  \
 #name, name                                                                                                    \
@@ -654,6 +694,8 @@ static const struct scenario {
     SCENARIO(client_dies_with_its_node),
     SCENARIO(client_fails_over),
     SCENARIO(downtime_does_not_count),
+    SCENARIO(host_dies_without_etcd),
+    SCENARIO(recovery_raises_no_alert),
 };
 
 static void play(const struct scenario *s, uint64_t seed)

@@ -57,10 +57,11 @@ struct confirmation {
     char texts[]; /* The summary and the detail. */
 };
 
-/* A probe on behalf of another node. */
+/* A probe on behalf of another node, or for confirm_probe_port. */
 struct peer_probe {
-    const struct node *from;    /* NULL if the slot is free. */
-    struct instance_spec *spec; /* Holds a reference. */
+    const struct node *from; /* NULL for confirm_probe_port, which sets `listener` instead. */
+    struct port_listener listener;
+    struct instance_spec *spec; /* Holds a reference. NULL if the slot is free. */
     struct check_spec *check;   /* Owned, because a reload can free a service's default check. */
     struct fair_share *share;
     struct proxy_request request; /* Its strings are no longer valid. */
@@ -184,8 +185,8 @@ static void queue_confirmation(struct confirmer *c, struct instance *i, const st
     x->serial = c->serial;
     x->is_early = is_early;
     x->timeout_ms = instance_retry_timeout_ms(i, &i->checks->specs[ev->u.probe.check]);
-    /* A target that responds with a failure often recovers before the peers probe it, for example while it starts. */
-    x->is_suspect = state->is_refuted || failure->kind == FAILURE_TIMEOUT;
+    /* A target often recovers before the peers probe it if it responds, as while it starts, or has been down. */
+    x->is_suspect = state->is_refuted || (failure->kind == FAILURE_TIMEOUT && !is_repeated);
     x->may_move = x->is_suspect && may_move(c, i);
     if (context_due_or_schedule(c->ctx, c->batch_ms))
         c->batch_ms = context_schedule_in(c->ctx, BATCH_MS);
@@ -493,34 +494,29 @@ static struct fair_share *take_slot(struct confirmer *c, const struct instance *
     return share;
 }
 
-/* Starts the probe that `q` requests. Returns false if this node cannot run the check, is too busy or is out of
- * memory. */
-static bool start_peer_probe(struct confirmer *c, const struct node *from, const struct proxy_request *q)
+/* Probes the instance with the check `text`, in a slot that starts as a copy of `purpose`. Returns false if this node
+ * is too busy or out of memory. */
+static bool start_probe(struct confirmer *c, const struct instance *i, const char *text, struct peer_probe purpose)
 {
-    const struct instance *i = registry_find(c->registry, q->service, q->id);
-    if (i == NULL)
-        return false;
-    const struct check_spec *spec = find_check(i, q->value);
-    if (spec == NULL)
-        return false;
     struct fair_share *share = take_slot(c, i);
     if (share == NULL)
         return false;
-    struct check_spec *copy;
-    if (check_spec_new(spec->text, &copy, NULL) != 0) {
+    if (check_spec_new(text, &purpose.check, NULL) != 0) {
         fair_finish(&c->peer_slots, share);
         return false;
     }
-    copy->timeout_ms = instance_retry_timeout_ms(i, spec);
     size_t slot = 0;
-    while (c->probes[slot].from != NULL) /* take_slot guarantees a free one. */
+    while (c->probes[slot].spec != NULL) /* take_slot guarantees a free one. */
         slot++;
     struct peer_probe *p = &c->probes[slot];
-    *p = (struct peer_probe){.from = from, .spec = spec_ref(i->spec), .check = copy, .share = share, .request = *q};
+    *p = purpose;
+    p->spec = spec_ref(i->spec);
+    p->share = share;
+    p->check->timeout_ms = instance_retry_timeout_ms(i, p->check);
     struct probe_job job = {.probe = CORE_PEER_PROBE | slot, .check_spec = p->check, .spec = p->spec, .instance = i};
     job.service = strcpy(p->service, i->service->name);
     job.id = p->spec->id;
-    if (spec->is_adaptive)
+    if (p->check->is_adaptive)
         job.connect_timeout_ms = CONNECT_MS;
     core_start_probe(c->deps.core, &job);
     return true;
@@ -528,8 +524,15 @@ static bool start_peer_probe(struct confirmer *c, const struct node *from, const
 
 void confirm_probe(struct confirmer *c, const struct node *from, const struct proxy_request *q)
 {
-    if (!start_peer_probe(c, from, q))
+    const struct instance *i = registry_find(c->registry, q->service, q->id);
+    const struct check_spec *spec = i != NULL ? find_check(i, q->value) : NULL;
+    if (spec == NULL || !start_probe(c, i, spec->text, (struct peer_probe){.from = from, .request = *q}))
         send_verdict(c, from, q, CHECK_NONE);
+}
+
+void confirm_probe_port(struct confirmer *c, const struct instance *i, struct port_listener listener)
+{
+    (void)start_probe(c, i, PORT_PROBE, (struct peer_probe){.listener = listener});
 }
 
 /* Returns true if this node's probe has succeeded, the owner has offered the instance (PEER_TAKEOVER) and still has it,
@@ -543,19 +546,21 @@ static bool should_take_over(const struct confirmer *c, const struct peer_probe 
     return i != NULL && i->owner == &p->from->owner;
 }
 
-/* Receives the result of a probe on behalf of another node. Sends it to that node, takes over the instance if it was
- * offered and is reachable, and frees the probe's slot. */
+/* Passes on the result of a probe, takes over the instance if it was offered and is reachable, and frees the slot. */
 static void on_peer_probe_done(void *arg, uint64_t probe, enum check_status status)
 {
     struct confirmer *c = arg;
     struct peer_probe *p = &c->probes[probe & ~CORE_PEER_PROBE];
-    send_verdict(c, p->from, &p->request, status);
+    if (p->from != NULL)
+        send_verdict(c, p->from, &p->request, status);
+    else if (status != CHECK_NONE)
+        p->listener.on_result(p->listener.arg, p->listener.key, status != CHECK_CRITICAL);
     if (should_take_over(c, p, status)) /* If out of memory, the owner's next failure repeats the request. */
         (void)!cluster_store_take_over(c->deps.store, p->service, p->spec->id);
     fair_finish(&c->peer_slots, p->share);
     spec_unref(p->spec);
     free(p->check);
-    *p = (struct peer_probe){.from = NULL};
+    *p = (struct peer_probe){.spec = NULL};
 }
 
 /* ── lifecycle ── */

@@ -43,7 +43,7 @@ void shared_health_run_overlay(struct shared_health *h, bool have_nodes_changed)
 {
     if (have_nodes_changed)
         overlay_scan_now(h->overlay);
-    overlay_begin(h->overlay);
+    overlay_begin(h->overlay, h->confirmer);
 }
 
 void shared_health_receive(struct shared_health *h, const struct node *from, const struct proxy_request *q)

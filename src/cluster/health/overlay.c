@@ -316,11 +316,14 @@ static struct finding checked_finding(const struct overlay *o, struct instance *
     return reported;
 }
 
-/* Returns the best evidence of the instance's health. A silent client counts like an overdue renewal. */
+/* Returns the best evidence of the instance's health. A silent client counts like an overdue renewal, and a lost one
+ * like an expired lease. */
 static struct finding best_finding(const struct overlay *o, struct instance *i)
 {
     const struct finding f = checked_finding(o, i);
     enum client_activity client = silent_clients_verdict(&o->clients, i);
+    if (client == CLIENT_LOST)
+        return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_ERROR};
     if (client == CLIENT_SILENT && f.status != CHECK_CRITICAL)
         return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .is_fast = true};
     bool has_only_renewals = !spec_is_bound(i->spec) && !spec_has_health_check(i->spec, NULL);
@@ -447,7 +450,7 @@ static void start_scan(struct overlay *o)
     o->has_effects_to_undo = false;
     o->is_isolated = heartbeat_is_isolated(o->deps.membership);
     stand_ins_begin_scan(&o->stand_ins, lacks_etcd(o), now_ms < o->settled_ms);
-    silent_clients_begin_scan(&o->clients, lacks_etcd(o), now_ms < o->settled_ms + OVERDUE_MARGIN_MS);
+    silent_clients_begin_scan(&o->clients, lacks_etcd(o), settling_ms(o) + OVERDUE_MARGIN_MS);
     o->is_refresh = now_ms >= o->refresh_ms;
     if (!o->is_refresh)
         return;
@@ -481,11 +484,13 @@ static void visit(struct overlay *o, struct instance *i)
 }
 
 /* Visits the next instance, moves to the next service, or ends the scan and schedules the next one. */
-static void scan_step(struct overlay *o)
+static void scan_step(struct overlay *o, struct confirmer *confirmer)
 {
     struct instance *i = registry_walk_instance(&o->cursor);
     if (i != NULL) {
         visit(o, i);
+        if (o->is_refresh)
+            silent_clients_probe(&o->clients, confirmer, i);
         return;
     }
     const struct service *s = registry_walk_service(&o->cursor);
@@ -499,7 +504,7 @@ static void scan_step(struct overlay *o)
     o->scan_ms = context_schedule_in(o->ctx, SCAN_MS);
 }
 
-void overlay_begin(struct overlay *o)
+void overlay_begin(struct overlay *o, struct confirmer *confirmer)
 {
     observe_store(o);
     if (!o->is_scanning) {
@@ -512,7 +517,7 @@ void overlay_begin(struct overlay *o)
     for (size_t n = 0; n < SLICE && o->is_scanning; n++) {
         if (messages_unanswered(o->deps.membership) >= UNANSWERED_MAX)
             break;
-        scan_step(o);
+        scan_step(o, confirmer);
     }
     if (o->is_scanning)
         context_schedule_in(o->ctx, 1);

@@ -5,6 +5,7 @@
 
 #include "cluster/health/health.h"
 
+struct confirmer;
 struct overlay;
 
 struct overlay *overlay_new(const struct shared_health_deps *deps); /* Copies `deps`. NULL if out of memory. */
@@ -13,7 +14,7 @@ void overlay_free(struct overlay *o);                               /* Accepts N
 /* Starts a scan of the registry if one is needed and due, and continues it for one slice. The scan starts and stops the
  * checks of other nodes' instances, reports this node's results to its peers, and applies what is known. It waits while
  * too many messages are unanswered. */
-void overlay_begin(struct overlay *o);
+void overlay_begin(struct overlay *o, struct confirmer *confirmer);
 void overlay_scan_now(struct overlay *o); /* Starts the next scan without the usual delay. */
 void overlay_receive(struct overlay *o, const struct proxy_request *q); /* Handles an owner's report, PEER_STATE. */
 /* Implements cluster_store_failure_fn. */

@@ -3,52 +3,56 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/hash.h"
+#include "cluster/health/confirm.h"
 #include "cluster/membership/messages.h"
 #include "cluster/store/record.h"
 #include "control/core/core.h"
 #include "model/registry/lease/overdue.h"
 
-/* The latest renewal that any node has refused. Instances with the same hash share it, which only keeps them served. */
-struct renewal {
-    struct map_node by_path;
-    uint64_t heard_ms;
+#define CLOSED_PROBES 2 /* A port counts as closed after this many failures in a row. */
+
+/* What is known of the client of one instance. Instances with the same key share it. */
+struct client {
+    struct map_node by_key;
+    uint64_t since_ms;   /* When any node last refused a renewal, or else when this node began to listen. */
+    bool was_heard;      /* It is the former. */
+    unsigned n_failures; /* Of the latest probes of the port since then. */
 };
 
 int silent_clients_init(struct silent_clients *s, const struct shared_health_deps *deps)
 {
     s->deps = deps;
-    return map_init(&s->renewals);
+    return map_init(&s->clients);
 }
 
-static void forget_renewals(struct silent_clients *s)
+static void forget_clients(struct silent_clients *s)
 {
-    MAP_FOR_EACH_SAFE (struct renewal, r, &s->renewals, by_path) {
-        map_remove(&s->renewals, &r->by_path);
-        free(r);
+    MAP_FOR_EACH_SAFE (struct client, c, &s->clients, by_key) {
+        map_remove(&s->clients, &c->by_key);
+        free(c);
     }
-    s->since_ms = s->until_ms = 0;
 }
 
 void silent_clients_fini(struct silent_clients *s)
 {
-    forget_renewals(s);
-    map_fini(&s->renewals);
+    forget_clients(s);
+    map_fini(&s->clients);
 }
 
-void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, bool is_settling)
+void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64_t settling_ms)
 {
     bool has_working_peer = cluster_store_progress(s->deps->store).relay != NULL; /* The clients renew there. */
     bool may_send_heard = nodes_may_use(liveness_node_list(s->deps->membership), FEATURE_PEER_HEARD);
     bool was_listening = s->is_listening;
     s->is_listening = lacks_etcd && !has_working_peer && may_send_heard;
-    bool keeps_verdicts = s->is_listening ? was_listening : is_settling && !lacks_etcd;
-    if (!keeps_verdicts && s->since_ms != 0)
-        forget_renewals(s);
+    bool keeps_verdicts = s->is_listening ? was_listening : !lacks_etcd;
+    if (!keeps_verdicts && s->clients.len > 0)
+        forget_clients(s);
     if (!s->is_listening)
         return;
     s->until_ms = s->deps->time->now_ms;
-    if (s->since_ms == 0)
-        s->since_ms = s->until_ms;
+    s->settled_ms = s->until_ms + settling_ms;
     s->are_most_heard = s->heard.n > 0 && s->heard.n >= s->quiet.n;
     memset(&s->heard, 0, sizeof(s->heard));
     memset(&s->quiet, 0, sizeof(s->quiet));
@@ -62,38 +66,57 @@ static uint64_t limit_ms(const struct instance *i)
     return (uint64_t)renew_timeout_ms(i->spec) * 3 / 2;
 }
 
-static uint64_t path_hash(const struct silent_clients *s, const struct instance *i)
+static uint64_t holder_hash(const struct silent_clients *s, const struct instance *i)
+{
+    const char *holder = attribute_text(i->spec, ATTRIBUTE_HOLDER);
+    return context_hash(s->deps->ctx, holder != NULL ? holder : i->spec->id);
+}
+
+/* The key includes the holder, so that a client that registers after the outage inherits no verdict. */
+static uint64_t key_of(const struct silent_clients *s, const struct instance *i)
 {
     char path[RECORD_PATH_MAX];
     (void)record_path(i->service->name, i->spec->id, path);
-    return context_hash(s->deps->ctx, path);
+    return hash_text(path, holder_hash(s, i));
 }
 
-static struct renewal *find_renewal(const struct silent_clients *s, const struct instance *i)
+static struct client *find_client(const struct silent_clients *s, uint64_t key)
 {
-    return map_entry(map_first(&s->renewals, path_hash(s, i)), offsetof(struct renewal, by_path));
+    return map_entry(map_first(&s->clients, key), offsetof(struct client, by_key));
+}
+
+/* Returns the instance's client, which is created if necessary, or NULL if out of memory. */
+static struct client *get_client(struct silent_clients *s, const struct instance *i)
+{
+    struct client *c = find_client(s, key_of(s, i));
+    if (c != NULL)
+        return c;
+    c = calloc(1, sizeof(*c));
+    if (c == NULL)
+        return NULL;
+    c->since_ms = s->until_ms;
+    map_insert(&s->clients, &c->by_key, key_of(s, i));
+    return c;
+}
+
+static uint64_t silence_ms(const struct silent_clients *s, const struct client *c)
+{
+    return s->until_ms - c->since_ms;
 }
 
 void silent_clients_receive(struct silent_clients *s, const struct instance *i)
 {
-    if (!s->is_listening)
+    struct client *c = s->is_listening ? get_client(s, i) : NULL;
+    if (c == NULL)
         return;
-    struct renewal *r = find_renewal(s, i);
-    if (r == NULL) {
-        r = malloc(sizeof(*r));
-        if (r == NULL) {
-            s->since_ms = s->until_ms; /* The client must not count as silent. */
-            return;
-        }
-        map_insert(&s->renewals, &r->by_path, path_hash(s, i));
-    }
-    r->heard_ms = s->until_ms;
+    c->since_ms = s->until_ms;
+    c->was_heard = true;
+    c->n_failures = 0;
 }
 
 static void add_client(const struct silent_clients *s, struct client_set *set, const struct instance *i)
 {
-    const char *holder = attribute_text(i->spec, ATTRIBUTE_HOLDER);
-    uint64_t bit = context_hash(s->deps->ctx, holder != NULL ? holder : i->spec->id) % CLIENT_SET_BITS;
+    uint64_t bit = holder_hash(s, i) % CLIENT_SET_BITS;
     uint8_t mask = (uint8_t)(1U << (bit % 8));
     if ((set->bits[bit / 8] & mask) == 0)
         set->n++;
@@ -113,20 +136,49 @@ void silent_clients_update(struct silent_clients *s, struct instance *i)
                 message_send(s->deps->membership, n, q);
     }
     /* Of clients that fall silent together, all count as quiet before the first one reaches its limit. */
-    const struct renewal *r = find_renewal(s, i);
-    bool is_quiet = r == NULL || s->until_ms - r->heard_ms > limit_ms(i) / 2;
-    add_client(s, is_quiet ? &s->quiet : &s->heard, i);
+    const struct client *c = get_client(s, i);
+    bool is_heard = c != NULL && c->was_heard && silence_ms(s, c) <= limit_ms(i) / 2;
+    add_client(s, is_heard ? &s->heard : &s->quiet, i);
+}
+
+/* Returns the instance's client, or NULL if it has no verdict any more. */
+static const struct client *find_judged_client(const struct silent_clients *s, const struct instance *i)
+{
+    if (s->clients.len == 0 || limit_ms(i) == 0)
+        return NULL;
+    if (s->deps->time->now_ms >= s->settled_ms + i->spec->lease_ms)
+        return NULL;
+    return find_client(s, key_of(s, i));
+}
+
+static void on_port_result(void *arg, uint64_t key, bool is_open)
+{
+    struct client *c = find_client(arg, key);
+    if (c != NULL)
+        c->n_failures = is_open ? 0 : c->n_failures + 1;
+}
+
+void silent_clients_probe(struct silent_clients *s, struct confirmer *confirmer, const struct instance *i)
+{
+    const struct client *c = find_judged_client(s, i);
+    bool is_silent = c != NULL && s->are_most_heard && silence_ms(s, c) >= limit_ms(i);
+    if (is_silent && spec_has_keeper(i->spec) && spec_may_accept_tcp(i->spec))
+        confirm_probe_port(confirmer, i,
+                           (struct port_listener){.on_result = on_port_result, .arg = s, .key = c->by_key.hash});
 }
 
 enum client_activity silent_clients_verdict(const struct silent_clients *s, const struct instance *i)
 {
-    if (s->since_ms == 0 || limit_ms(i) == 0)
+    const struct client *c = find_judged_client(s, i);
+    if (c == NULL)
         return CLIENT_UNKNOWN;
-    const struct renewal *r = find_renewal(s, i);
-    if (r != NULL && s->until_ms - r->heard_ms < limit_ms(i))
-        return CLIENT_HEARD;
-    bool has_listened_enough = s->until_ms - s->since_ms >= limit_ms(i);
-    if (!has_listened_enough || !s->are_most_heard || instance_is_last_of_a_name(i, NULL))
+    bool is_port_closed = c->n_failures >= CLOSED_PROBES;
+    if (s->are_most_heard && is_port_closed && silence_ms(s, c) >= i->spec->lease_ms)
+        return CLIENT_LOST;
+    if (s->deps->time->now_ms >= s->settled_ms)
         return CLIENT_UNKNOWN;
-    return CLIENT_SILENT;
+    if (silence_ms(s, c) < limit_ms(i))
+        return c->was_heard ? CLIENT_HEARD : CLIENT_UNKNOWN;
+    bool is_needed = !is_port_closed && instance_is_last_of_a_name(i, NULL);
+    return s->are_most_heard && !is_needed ? CLIENT_SILENT : CLIENT_UNKNOWN;
 }

@@ -9,7 +9,14 @@
 
 #define CLIENT_SET_BITS 65536
 
-enum client_activity { CLIENT_UNKNOWN, CLIENT_HEARD, CLIENT_SILENT };
+struct confirmer;
+
+enum client_activity {
+    CLIENT_UNKNOWN,
+    CLIENT_HEARD,
+    CLIENT_SILENT, /* Most clients are heard, and the instance's port is closed or others serve each of its names. */
+    CLIENT_LOST,   /* Most clients are heard, the port is closed, and the lease would have expired. */
+};
 
 /* Counts distinct clients approximately, by their hashes. */
 struct client_set {
@@ -20,9 +27,10 @@ struct client_set {
 /* Times are on the lease clock, which does not count a stall of this node. */
 struct silent_clients {
     const struct shared_health_deps *deps;
-    struct map renewals;
+    struct map clients;
     bool is_listening;
-    uint64_t since_ms, until_ms;    /* The period in which this node has listened, or 0 if there is none. */
+    uint64_t until_ms;              /* When this node last listened. */
+    uint64_t settled_ms;            /* When the verdicts from that time end. */
     struct client_set heard, quiet; /* Those that the current scan has found. */
     bool are_most_heard;            /* In the previous scan. */
 };
@@ -30,12 +38,14 @@ struct silent_clients {
 /* Borrows `deps`. Returns 0 or ERR_NOMEM. Call silent_clients_fini in either case. */
 int silent_clients_init(struct silent_clients *s, const struct shared_health_deps *deps) MUST_CHECK;
 void silent_clients_fini(struct silent_clients *s);
-/* Starts a scan of the registry. When etcd is back, the verdicts stay as they are while `is_settling`. */
-void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, bool is_settling);
+/* Starts a scan of the registry. When etcd is back, the verdicts last for another `settling_ms`, and CLIENT_LOST for a
+ * lease longer, because the owner starts the lease over. */
+void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64_t settling_ms);
 /* Notes a renewal that this node has refused, and tells the peers. Call it for each instance in each scan. */
 void silent_clients_update(struct silent_clients *s, struct instance *i);
+/* Probes the instance's port if its client is silent. Call it every few seconds. */
+void silent_clients_probe(struct silent_clients *s, struct confirmer *confirmer, const struct instance *i);
 void silent_clients_receive(struct silent_clients *s, const struct instance *i); /* Handles PEER_HEARD. */
-/* Returns CLIENT_SILENT only if most clients are heard, and if other instances serve each of the instance's tags. */
 enum client_activity silent_clients_verdict(const struct silent_clients *s, const struct instance *i);
 
 #endif

@@ -184,6 +184,14 @@ bool spec_has_port_probe(const struct instance_spec *d)
     return is_last_check && strcmp(attribute_text(d, ATTRIBUTE_SILENT), SILENT_PROBED) == 0;
 }
 
+bool spec_may_accept_tcp(const struct instance_spec *d)
+{
+    for (size_t k = 0; k < d->n_checks; k++)
+        if (ascii_has_prefix(d->more->checks[k].text, CHECK_DELEGATED "udp:"))
+            return false;
+    return d->port != 0;
+}
+
 const char *attribute_silent_reason(const char *silent)
 {
     if (strcmp(silent, SILENT_CHECKED) == 0)

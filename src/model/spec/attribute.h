@@ -132,6 +132,8 @@ const char *attribute_source_origin(const char *source);
 bool spec_has_keeper(const struct instance_spec *d);
 bool spec_is_silent(const struct instance_spec *d);
 bool spec_has_port_probe(const struct instance_spec *d);
+/* Returns false if there is no port, or the agent checks the instance by UDP, so that TCP may always be refused. */
+bool spec_may_accept_tcp(const struct instance_spec *d);
 const char *attribute_silent_reason(const char *silent); /* Explains a value of SILENT. The text is static. */
 /* Return the parts of a KEEPER that is set. The host belongs to `d`, and the token is `out`. */
 const char *spec_keeper_host(const struct instance_spec *d);

@@ -270,12 +270,11 @@ def lose_two_servers(site):
 
 
 def lose_host_without_etcd(site):
-    """A server without etcd keeps the last instance of a service or a tag after timeouts."""
     site.note("etcd dies")
     start_etcd = cluster_failures.everywhere(cluster_faults.kill_member)(site, 0)
     time.sleep(5)
     host = site.rng.choice(site.applications)
-    power_off(site, host, lambda i: LAST_S if is_spare(i) and not i.has_tag else FAULT_S + RECONNECT_S + 2)
+    power_off(site, host, lambda instance: LAST_S)
     time.sleep(FAULT_S)
     site.note("etcd starts")
     start_etcd()

@@ -227,7 +227,9 @@ static bool is_misdirected(const struct probes *p, const struct probe_job *job)
 {
     char address[ADDRESS_TEXT_MAX];
     uint8_t bytes[sizeof(struct in6_addr)];
-    if (!spec_has_port_probe(job->spec) || strcmp(job->check_spec->text, PORT_PROBE) != 0)
+    if (!spec_has_keeper(job->spec) || strcmp(job->check_spec->text, PORT_PROBE) != 0)
+        return false;
+    if (spec_is_checked_by_server(job->spec, job->instance->service->policy.check)) /* A user has asked for it. */
         return false;
     const char *host = spec_keeper_host(job->spec);
     const char *target = spec_target(job->spec, job->resolved, address);

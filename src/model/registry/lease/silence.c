@@ -6,7 +6,6 @@
 #include <string.h>
 
 #include "base/minmax.h"
-#include "base/text/ascii.h"
 #include "model/registry/emit.h"
 #include "model/registry/health/checks.h"
 #include "model/registry/lease/lease.h"
@@ -43,15 +42,6 @@ uint64_t silence_due_ms(const struct entry *e)
     return since_ms + limit_ms * SILENT_PERCENT / 100;
 }
 
-/* Returns false if there is no port, or the agent checks the instance by UDP, so that TCP may always be refused. */
-static bool may_accept_tcp(const struct instance_spec *d)
-{
-    for (size_t k = 0; k < d->n_checks; k++)
-        if (ascii_has_prefix(d->more->checks[k].text, CHECK_DELEGATED "udp:"))
-            return false;
-    return d->port != 0;
-}
-
 /* Returns the value of SILENT, which says how the server can confirm the instance. */
 static const char *choose_evidence(const struct instance *i)
 {
@@ -61,7 +51,7 @@ static const char *choose_evidence(const struct instance *i)
     bool has_default_check = d->n_checks == 0 && i->service->policy.check != NULL; /* A probe would replace it. */
     if (has_default_check || d->n_checks == SPEC_CHECKS_MAX)
         return SILENT_UNPROBED;
-    return instance_is_healthy(i) && may_accept_tcp(d) ? SILENT_PROBED : SILENT_UNPROBED;
+    return instance_is_healthy(i) && spec_may_accept_tcp(d) ? SILENT_PROBED : SILENT_UNPROBED;
 }
 
 struct silent_edit {
