@@ -185,9 +185,11 @@ static void queue_confirmation(struct confirmer *c, struct instance *i, const st
     x->serial = c->serial;
     x->is_early = is_early;
     x->timeout_ms = instance_retry_timeout_ms(i, &i->checks->specs[ev->u.probe.check]);
-    /* A target often recovers before the peers probe it if it responds, as while it starts, or has been down. */
-    x->is_suspect = state->is_refuted || (failure->kind == FAILURE_TIMEOUT && !is_repeated);
-    x->may_move = x->is_suspect && may_move(c, i);
+    /* A target that responds with a failure often recovers before the peers probe it, for example while it starts. So
+     * does a host that has been down, but moving its instance does no harm. */
+    bool has_timed_out = failure->kind == FAILURE_TIMEOUT;
+    x->is_suspect = state->is_refuted || (has_timed_out && !is_repeated);
+    x->may_move = (state->is_refuted || has_timed_out) && may_move(c, i);
     if (context_due_or_schedule(c->ctx, c->batch_ms))
         c->batch_ms = context_schedule_in(c->ctx, BATCH_MS);
     map_insert(&c->confirmations, &x->by_check, check_fingerprint);

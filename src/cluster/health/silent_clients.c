@@ -13,7 +13,7 @@
 #define CLOSED_PROBES 2 /* A port counts as closed after this many failures in a row. */
 
 /* What is known of the client of one instance. Instances with the same key share it. */
-struct client {
+struct client_record {
     struct map_node by_key;
     uint64_t since_ms;   /* When any node last refused a renewal, or else when this node began to listen. */
     bool was_heard;      /* It is the former. */
@@ -28,7 +28,7 @@ int silent_clients_init(struct silent_clients *s, const struct shared_health_dep
 
 static void forget_clients(struct silent_clients *s)
 {
-    MAP_FOR_EACH_SAFE (struct client, c, &s->clients, by_key) {
+    MAP_FOR_EACH_SAFE (struct client_record, c, &s->clients, by_key) {
         map_remove(&s->clients, &c->by_key);
         free(c);
     }
@@ -80,15 +80,15 @@ static uint64_t key_of(const struct silent_clients *s, const struct instance *i)
     return hash_text(path, holder_hash(s, i));
 }
 
-static struct client *find_client(const struct silent_clients *s, uint64_t key)
+static struct client_record *find_client(const struct silent_clients *s, uint64_t key)
 {
-    return map_entry(map_first(&s->clients, key), offsetof(struct client, by_key));
+    return map_entry(map_first(&s->clients, key), offsetof(struct client_record, by_key));
 }
 
 /* Returns the instance's client, which is created if necessary, or NULL if out of memory. */
-static struct client *get_client(struct silent_clients *s, const struct instance *i)
+static struct client_record *get_client(struct silent_clients *s, const struct instance *i)
 {
-    struct client *c = find_client(s, key_of(s, i));
+    struct client_record *c = find_client(s, key_of(s, i));
     if (c != NULL)
         return c;
     c = calloc(1, sizeof(*c));
@@ -99,14 +99,14 @@ static struct client *get_client(struct silent_clients *s, const struct instance
     return c;
 }
 
-static uint64_t silence_ms(const struct silent_clients *s, const struct client *c)
+static uint64_t silence_ms(const struct silent_clients *s, const struct client_record *c)
 {
     return s->until_ms - c->since_ms;
 }
 
 void silent_clients_receive(struct silent_clients *s, const struct instance *i)
 {
-    struct client *c = s->is_listening ? get_client(s, i) : NULL;
+    struct client_record *c = s->is_listening ? get_client(s, i) : NULL;
     if (c == NULL)
         return;
     c->since_ms = s->until_ms;
@@ -136,13 +136,13 @@ void silent_clients_update(struct silent_clients *s, struct instance *i)
                 message_send(s->deps->membership, n, q);
     }
     /* Of clients that fall silent together, all count as quiet before the first one reaches its limit. */
-    const struct client *c = get_client(s, i);
+    const struct client_record *c = get_client(s, i);
     bool is_heard = c != NULL && c->was_heard && silence_ms(s, c) <= limit_ms(i) / 2;
     add_client(s, is_heard ? &s->heard : &s->quiet, i);
 }
 
 /* Returns the instance's client, or NULL if it has no verdict any more. */
-static const struct client *find_judged_client(const struct silent_clients *s, const struct instance *i)
+static const struct client_record *find_judged_client(const struct silent_clients *s, const struct instance *i)
 {
     if (s->clients.len == 0 || limit_ms(i) == 0)
         return NULL;
@@ -153,14 +153,14 @@ static const struct client *find_judged_client(const struct silent_clients *s, c
 
 static void on_port_result(void *arg, uint64_t key, bool is_open)
 {
-    struct client *c = find_client(arg, key);
+    struct client_record *c = find_client(arg, key);
     if (c != NULL)
         c->n_failures = is_open ? 0 : c->n_failures + 1;
 }
 
 void silent_clients_probe(struct silent_clients *s, struct confirmer *confirmer, const struct instance *i)
 {
-    const struct client *c = find_judged_client(s, i);
+    const struct client_record *c = find_judged_client(s, i);
     bool is_silent = c != NULL && s->are_most_heard && silence_ms(s, c) >= limit_ms(i);
     if (is_silent && spec_has_keeper(i->spec) && spec_may_accept_tcp(i->spec))
         confirm_probe_port(confirmer, i,
@@ -169,7 +169,7 @@ void silent_clients_probe(struct silent_clients *s, struct confirmer *confirmer,
 
 enum client_activity silent_clients_verdict(const struct silent_clients *s, const struct instance *i)
 {
-    const struct client *c = find_judged_client(s, i);
+    const struct client_record *c = find_judged_client(s, i);
     if (c == NULL)
         return CLIENT_UNKNOWN;
     bool is_port_closed = c->n_failures >= CLOSED_PROBES;
