@@ -66,9 +66,12 @@ static bool is_same_protection(const struct service_policy *a, const struct serv
 
 static bool is_same_policy(const struct service_policy *a, const struct service_policy *b)
 {
-    return a->ttl_s == b->ttl_s && a->max_answers == b->max_answers && a->answer == b->answer && a->order == b->order &&
-           a->on_empty == b->on_empty && a->min_instances == b->min_instances && is_same_protection(a, b) &&
-           memcmp(a->failover, b->failover, sizeof(a->failover)) == 0;
+    bool has_same_records = a->ttl_s == b->ttl_s && a->answer == b->answer;
+    bool has_same_selection = a->max_answers == b->max_answers && a->order == b->order;
+    bool has_same_fallback = a->on_empty == b->on_empty && memcmp(a->failover, b->failover, sizeof(a->failover)) == 0;
+    if (!has_same_records || !has_same_selection || !has_same_fallback)
+        return false;
+    return a->min_instances == b->min_instances && is_same_protection(a, b);
 }
 
 /* ── planning a reload ── */
