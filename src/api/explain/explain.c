@@ -70,7 +70,7 @@ static const char *with_detail(const char *text, const char *detail, char buffer
 static const char *describe_health(const struct explanation *x, const struct instance *i, char buffer[TEXT_MAX])
 {
     if (i->is_silent && instance_is_healthy(i))
-        return attribute_silent_reason(attribute_text(i->spec, ATTRIBUTE_SILENT));
+        return instance_silence_reason(i);
     if (is_kept_despite_failures(i))
         return "a check is failing, but too few instances would remain; it leaves after 10 to 30 s of failures";
     if (instance_has_lost_address(i, i->spec))

@@ -57,12 +57,14 @@ PRINTF_LIKE(2, 3) static void add(struct line *l, const char *fmt, ...)
     l->len += MIN((size_t)n, room);
 }
 
+/* Returns the first of the most severe events of this kind, or NULL. */
 static const struct alert_event *first_of(const struct notify_message *m, enum alert_kind kind)
 {
+    const struct alert_event *first = NULL;
     for (size_t i = 0; i < m->n_events; i++)
-        if (m->events[i].kind == kind)
-            return &m->events[i];
-    return NULL;
+        if (m->events[i].kind == kind && (first == NULL || m->events[i].severity > first->severity))
+            first = &m->events[i];
+    return first;
 }
 
 /* Returns true if `event` is the message's latest event for its service, and so has the current instance counts. Among
@@ -105,6 +107,10 @@ static void add_phrase(struct line *l, const struct notify_message *m, const str
     uint32_t n = m->n_by_kind[p->kind];
     if (n == 1 && first != NULL && first->subject != NULL) {
         add(l, "%s %s", first->subject, p->one);
+        return;
+    }
+    if (p->kind == ALERT_DEGRADED && first != NULL) {
+        add(l, "%s and %" PRIu32 " more %s", first->subject, n - 1, p->one);
         return;
     }
     if (m->n_services != 1) {
@@ -225,12 +231,14 @@ static void put_sanitized(struct buf *out, const char *text)
     }
 }
 
-static const struct phrase *phrase_of(enum alert_kind kind)
+static const char *sentence_of(const struct alert_event *event)
 {
+    if (event->kind == ALERT_REMOVED && event->service == NULL)
+        return "is gone, and no longer monitored";
     size_t i = 0;
-    while (phrases[i].kind != kind)
+    while (phrases[i].kind != event->kind)
         i++;
-    return &phrases[i];
+    return phrases[i].sentence;
 }
 
 /* Appends the event's subject, such as "web: web-1 at 10.0.0.5:8080". */
@@ -267,7 +275,7 @@ static void put_event(struct buf *out, const struct alert_event *event, uint64_t
     char time[CLOCK_TEXT_MAX], text[DURATION_TEXT_MAX];
     buf_printf(out, "%s  ", clock_format(event->wall_us, CLOCK_SHORT, time));
     put_subject(out, event);
-    buf_printf(out, " %s", phrase_of(event->kind)->sentence);
+    buf_printf(out, " %s", sentence_of(event));
     uint64_t age_ms = 0;
     if (now_us > event->wall_us)
         age_ms = (now_us - event->wall_us) / US_PER_MS;
@@ -346,7 +354,7 @@ void notify_line(const struct notify_message *m, struct buf *out)
         size_t before = out->len;
         buf_puts(out, "; ");
         put_subject(out, &m->events[i]);
-        buf_printf(out, " %s", phrase_of(m->events[i].kind)->sentence);
+        buf_printf(out, " %s", sentence_of(&m->events[i]));
         put_reason(out, &m->events[i]);
         if (out->len > LINE_MAX_BYTES) {
             out->len = before;

@@ -198,6 +198,8 @@ bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind);
  * fail fast, CHECK_DEFAULT_TIMEOUT_MS for timeouts of the last instance with a tag, or 0. The silence of its client may
  * change that (model/registry/lease/silence.h). */
 uint32_t instance_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind);
+/* Says why a healthy instance whose client is silent stays or leaves. The text is static. */
+const char *instance_silence_reason(const struct instance *i);
 /* Returns the timeout of a probe that repeats a failed one. It is short only if a failure would just move traffic. */
 uint32_t instance_retry_timeout_ms(const struct instance *i, const struct check_spec *check);
 /* Returns whether the service's name, or that of one of the instance's tags, has no other healthy instance. Unless

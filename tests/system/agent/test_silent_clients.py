@@ -102,7 +102,8 @@ def test_a_blocked_port_removes_no_working_instance(site):
     assert "blocked registration port" in site.alerts()["registration"]["reason"]
     for command in "ls", "explain":
         assert "its client is silent; it stays while its checks pass" in site.cli(command, "web")
-        assert "its client is silent; it stays if its port is open" in site.cli(command, "web")
+    assert "its client is silent; it stays if its port is open" in site.cli("ls", "web")
+    assert "it stays because its port is open and most hosts are silent" in site.cli("explain", "web")
 
     site.server.restart()
     stays(is_all_served, LEASE_S + 2)
@@ -141,6 +142,7 @@ def test_one_silent_host_keeps_only_what_is_needed(site):
     wait_until(lambda: site.serves(web=[B], local=[]))
     stays(lambda: site.serves(sole=[A], reused=[A]), 2)
     assert site.alerts().keys() == {f"host {A}"}
+    assert "it stays because its port is open and it cannot be spared" in site.cli("explain", "sole")
     own.setblocking(False)
     pytest.raises(BlockingIOError, own.accept)
 

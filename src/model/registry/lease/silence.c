@@ -165,6 +165,22 @@ static bool is_port_sufficient(const struct instance *i, bool is_mass_silence)
     return port->kind != FAILURE_REFUSED && is_mass_silence && is_last_resort(i);
 }
 
+const char *instance_silence_reason(const struct instance *i)
+{
+    if (!spec_has_port_probe(i->spec))
+        return attribute_silent_reason(attribute_text(i->spec, ATTRIBUTE_SILENT));
+    bool is_mass_silence = registry_silence_counts(const_service_entry_of(i->service)->registry).is_mass;
+    if (is_mass_silence && is_confirmed(i))
+        return "its client is silent; it stays because its port is open and most hosts are silent";
+    if (is_mass_silence)
+        return "its client is silent, like most, and its port does not respond; it stays if nothing better is left";
+    if (!is_confirmed(i))
+        return "its client is silent, and its port does not respond; it is about to leave";
+    if (can_spare(i))
+        return "its client is silent; it is about to leave, because other instances can replace it";
+    return "its client is silent; it stays because its port is open and it cannot be spared";
+}
+
 void registry_set_rights(struct registry *r, registry_may_write_fn *fn, void *arg)
 {
     r->may_write = fn;

@@ -145,6 +145,19 @@ static void summary_of_server_alert(void **state)
     assert_non_null(strstr(buf_cstr(&out), "\nDetails: rollcall status\n"));
 }
 
+static void summary_names_the_worst_server_alert(void **state)
+{
+    struct alert_event all[] = {
+        {.kind = ALERT_DEGRADED, .severity = SEVERITY_WARNING, .subject = "host a", .reason = ""},
+        {.kind = ALERT_DEGRADED, .severity = SEVERITY_CRITICAL, .subject = "registration", .reason = ""},
+        {.kind = ALERT_REMOVED, .subject = "host b", .reason = ""}};
+    struct notify_message m = message(all, 3);
+    m.n_services = 0;
+    assert_summary(&m, "registry: registration and 1 more degraded, host b removed");
+    notify_text(&m, NOTIFY_LISTED, &out);
+    assert_non_null(strstr(buf_cstr(&out), "host b is gone, and no longer monitored"));
+}
+
 /* ── message body ── */
 
 static void text_matches_exactly(void **state)
@@ -338,6 +351,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(summary_of_a_service_that_is_down, setup, teardown),
         cmocka_unit_test_setup_teardown(summary_of_several_services, setup, teardown),
         cmocka_unit_test_setup_teardown(summary_of_server_alert, setup, teardown),
+        cmocka_unit_test_setup_teardown(summary_names_the_worst_server_alert, setup, teardown),
         cmocka_unit_test_setup_teardown(text_matches_exactly, setup, teardown),
         cmocka_unit_test_setup_teardown(text_includes_duration, setup, teardown),
         cmocka_unit_test_setup_teardown(check_output_is_sanitized, setup, teardown),
