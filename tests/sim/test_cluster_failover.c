@@ -23,7 +23,7 @@ struct fixture {
     unsigned node[N_BACKENDS]; /* The node that the backend's client uses. */
     unsigned renewing;         /* Backends whose clients are running. */
     uint64_t renew_us;
-    const char *check; /* For CHECKED_AND_RENEWED. */
+    const char *check; /* For CHECKED_AND_RENEWED, and optionally with is_kept. */
     bool is_kept;      /* For RENEWED: each instance has a keeper, and a tag of its own. */
     unsigned hanging, refusing;
     bool is_cut[OTHER_HOST + 1];
@@ -87,6 +87,8 @@ static void send_register(struct fixture *f, unsigned k, enum kind kind)
             in.keeper = "app@10.9.0.99";
             in.tags = &tag;
             in.n_tags = 1;
+            check = f->check;
+            in.n_checks = check != NULL;
         }
     } else if (kind == CHECKED_AND_RENEWED) {
         check = f->check;
@@ -652,6 +654,21 @@ static void host_dies_without_etcd(struct fixture *f)
     must(keeps_serving(f, 60000, ALL - 1));
 }
 
+/* Timeouts alone never empty a service while etcd is down. The other clients' instances have failed in another way. */
+static void last_checked_host_dies_without_etcd(struct fixture *f)
+{
+    f->is_kept = true;
+    f->check = "tcp://";
+    begin(f, RENEWED, remote);
+    f->refusing = ALL - 1;
+    must(serves_after(f, 5000, 1));
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    f->renewing = ALL - 1;
+    must(keeps_serving(f, 40000, 1));
+    f->hanging = 1;
+    must(serves_after(f, 35000, 0));
+}
+
 #define SCENARIO(name)                                                                                                 \
     {                                                                                                                  \
 #name, name                                                                                                    \
@@ -695,6 +712,7 @@ static const struct scenario {
     SCENARIO(client_fails_over),
     SCENARIO(downtime_does_not_count),
     SCENARIO(host_dies_without_etcd),
+    SCENARIO(last_checked_host_dies_without_etcd),
     SCENARIO(recovery_raises_no_alert),
 };
 

@@ -51,6 +51,8 @@ void render_service_fields(struct writer *w, const struct render_context *contex
     uint32_t n_unresolved = count_unresolved(s);
     if (n_unresolved > 0)
         writer_number(w, "unresolved", n_unresolved);
+    if (s != NULL && s->n_silent > 0)
+        writer_number(w, "silent", s->n_silent);
     writer_number(w, "revision", revision);
     writer_number(w, "protection_ms", protection_ms);
     write_spillover(w, context->publisher, s);

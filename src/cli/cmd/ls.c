@@ -54,8 +54,17 @@ static void write_states(const struct reply *service, struct buf *out)
     }
 }
 
-/* Writes the ISSUES cell of a service: "down" if it has no instances, the counts of instances that are not passing or
- * unresolved, a name that DNS cannot serve, protection mode, and the regions whose traffic spills over to others. */
+static void write_count(const struct reply *service, const char *field, struct buf *out)
+{
+    int64_t n = reply_field_number(service, field, 0);
+    if (n == 0)
+        return;
+    separate(out, ", ");
+    buf_printf(out, "%lld %s", (long long)n, field);
+}
+
+/* Writes the ISSUES cell of a service: "down" if it has no instances, the counts of instances that are not passing,
+ * unresolved or silent, a name that DNS cannot serve, protection mode, and the regions whose traffic spills over. */
 static void write_issues(const struct reply *service, struct buf *out)
 {
     const struct reply *spillover = reply_field_list(service, "spillover");
@@ -64,11 +73,8 @@ static void write_issues(const struct reply *service, struct buf *out)
     if (reply_field_number(service, "registered", 0) == 0)
         buf_puts(out, "down");
     write_states(service, out);
-    int64_t n_unresolved = reply_field_number(service, "unresolved", 0);
-    if (n_unresolved > 0) {
-        separate(out, ", ");
-        buf_printf(out, "%lld unresolved", (long long)n_unresolved);
-    }
+    write_count(service, "unresolved", out);
+    write_count(service, "silent", out);
     if (!service_name_is_in_dns(reply_field_text(service, "name", ""))) {
         separate(out, ", ");
         buf_puts(out, "not in DNS (dot in the name)");

@@ -31,8 +31,9 @@
 struct finding {
     enum check_status status; /* CHECK_NONE if nothing is. The other members describe CHECK_CRITICAL. */
     enum failure_kind kind;
-    bool is_fast;     /* It applies only if instance_may_fail_fast allows `kind`. */
-    bool is_doubtful; /* This node has never reached the instance, so a firewall may be the cause. */
+    bool is_fast;       /* It applies only if instance_may_fail_fast allows `kind`. */
+    bool is_doubtful;   /* This node has never reached the instance, so a firewall may be the cause. */
+    const char *reason; /* A static text, or NULL if the checks tell. */
 };
 
 /* The latest finding of an instance's owner, which may be this node. */
@@ -320,12 +321,13 @@ static struct finding checked_finding(const struct overlay *o, struct instance *
  * like an expired lease. */
 static struct finding best_finding(const struct overlay *o, struct instance *i)
 {
+    static const char silent[] = "its client has stopped renewing";
     const struct finding f = checked_finding(o, i);
-    enum client_activity client = silent_clients_verdict(&o->clients, i);
+    enum client_activity client = silent_clients_verdict(&o->clients, i, f.status == CHECK_CRITICAL);
     if (client == CLIENT_LOST)
-        return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_ERROR};
+        return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_ERROR, .reason = silent};
     if (client == CLIENT_SILENT && f.status != CHECK_CRITICAL)
-        return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .is_fast = true};
+        return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .is_fast = true, .reason = silent};
     bool has_only_renewals = !spec_is_bound(i->spec) && !spec_has_health_check(i->spec, NULL);
     if (client == CLIENT_HEARD && has_only_renewals)
         return (struct finding){.status = CHECK_PASSING};
@@ -392,7 +394,9 @@ static void apply_finding(struct overlay *o, struct instance *i)
         return;
     enum instance_state state = decide_state(o, i);
     if (state != i->state) {
-        struct event ev = {.type = EVENT_OVERLAY, .service = i->service->name, .id = i->spec->id, .u.overlay = state};
+        struct event ev = {.type = EVENT_OVERLAY, .service = i->service->name, .id = i->spec->id};
+        ev.u.overlay.state = state;
+        ev.u.overlay.reason = best_finding(o, i).reason;
         core_event(o->deps.core, &ev, o->deps.time);
     }
     if (i->overlaid != STATE_NONE)

@@ -61,9 +61,12 @@ void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64
 /* Returns the silence that makes the instance overdue, or 0 for none. It allows for attempts at dead nodes. */
 static uint64_t limit_ms(const struct instance *i)
 {
-    if (spec_is_checked_by_server(i->spec, i->service->policy.check))
-        return 0;
     return (uint64_t)renew_timeout_ms(i->spec) * 3 / 2;
+}
+
+static bool is_checked(const struct instance *i)
+{
+    return spec_is_checked_by_server(i->spec, i->service->policy.check);
 }
 
 static uint64_t holder_hash(const struct silent_clients *s, const struct instance *i)
@@ -162,20 +165,21 @@ void silent_clients_probe(struct silent_clients *s, struct confirmer *confirmer,
 {
     const struct client_record *c = find_judged_client(s, i);
     bool is_silent = c != NULL && s->are_most_heard && silence_ms(s, c) >= limit_ms(i);
-    if (is_silent && spec_has_keeper(i->spec) && spec_may_accept_tcp(i->spec))
+    if (is_silent && !is_checked(i) && spec_has_keeper(i->spec) && spec_may_accept_tcp(i->spec))
         confirm_probe_port(confirmer, i,
                            (struct port_listener){.on_result = on_port_result, .arg = s, .key = c->by_key.hash});
 }
 
-enum client_activity silent_clients_verdict(const struct silent_clients *s, const struct instance *i)
+enum client_activity silent_clients_verdict(const struct silent_clients *s, const struct instance *i, bool fails_checks)
 {
     const struct client_record *c = find_judged_client(s, i);
     if (c == NULL)
         return CLIENT_UNKNOWN;
     bool is_port_closed = c->n_failures >= CLOSED_PROBES;
-    if (s->are_most_heard && is_port_closed && silence_ms(s, c) >= i->spec->lease_ms)
+    bool is_unreachable = is_checked(i) ? fails_checks : is_port_closed;
+    if (s->are_most_heard && is_unreachable && silence_ms(s, c) >= i->spec->lease_ms)
         return CLIENT_LOST;
-    if (s->deps->time->now_ms >= s->settled_ms)
+    if (is_checked(i) || s->deps->time->now_ms >= s->settled_ms)
         return CLIENT_UNKNOWN;
     if (silence_ms(s, c) < limit_ms(i))
         return c->was_heard ? CLIENT_HEARD : CLIENT_UNKNOWN;

@@ -46,6 +46,8 @@ void silent_clients_update(struct silent_clients *s, struct instance *i);
 /* Probes the instance's port if its client is silent. Call it every few seconds. */
 void silent_clients_probe(struct silent_clients *s, struct confirmer *confirmer, const struct instance *i);
 void silent_clients_receive(struct silent_clients *s, const struct instance *i); /* Handles PEER_HEARD. */
-enum client_activity silent_clients_verdict(const struct silent_clients *s, const struct instance *i);
+/* If the servers check the instance, `fails_checks` replaces the probe of its port, and it is never just silent. */
+enum client_activity silent_clients_verdict(const struct silent_clients *s, const struct instance *i,
+                                            bool fails_checks);
 
 #endif

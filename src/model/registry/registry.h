@@ -128,7 +128,10 @@ struct event {
         } config;
         struct token_request token;
         const struct registry_setting *setting;
-        enum instance_state overlay;
+        struct {
+            enum instance_state state;
+            const char *reason; /* A static text, or NULL. */
+        } overlay;
         struct {
             bool is_on;
             uint32_t min_interval_ms; /* See struct instance_checks. */

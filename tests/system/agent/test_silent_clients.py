@@ -100,6 +100,7 @@ def test_a_blocked_port_removes_no_working_instance(site):
     wait_until(lambda: site.alerts().keys() == {"registration", f"host {A}", f"host {B}", f"host {C}"})
     assert " of 3 hosts" in site.alerts()["registration"]["reason"]  # The alert may begin with the second.
     assert "blocked registration port" in site.alerts()["registration"]["reason"]
+    assert "3 silent" in site.cli("ls")
     for command in "ls", "explain":
         assert "its client is silent; it stays while its checks pass" in site.cli(command, "web")
     assert "its client is silent; it stays if its port is open" in site.cli("ls", "web")

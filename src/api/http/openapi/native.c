@@ -18,6 +18,7 @@ static const struct api_member service[] = {
     {"name", "string", NULL},
     COUNTS,
     {"unresolved", "optional integer", "The number of healthy instances whose host name has no address."},
+    {"silent", "optional integer", "The number of healthy instances whose clients have stopped renewing."},
     {"revision", "integer", REVISION},
     {"protection_ms", "integer", "The maximum remaining time in protection mode, or 0."},
     {"spillover", "array of string", "The regions whose clients also receive instances from other regions."},

@@ -431,7 +431,7 @@ static void check_hosts(struct alerting *n)
     const struct silence_counts counts = registry_silence_counts(registry);
     struct condition c = {.subject = "registration", .severity = SEVERITY_CRITICAL, .is_cluster_wide = true};
     if (counts.is_mass) {
-        const char *cause = "a blocked registration port, a network fault or a change of tokens";
+        const char *cause = "a blocked registration port, a change of tokens, or a failure of the network or the hosts";
         if (certificates_have_expired(&n->certificates, n->deps.time->wall_us))
             cause = "an expired certificate";
         snprintf(reason, sizeof(reason), "at least %u of %u hosts have stopped renewing; the likely cause is %s",

@@ -374,8 +374,9 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
     if (rc != 0 || i == NULL)
         return rc;
     enum instance_state old = i->state;
-    set_overlay(r, entry_of(i), ev->u.overlay);
-    change_add_local(r, out, entry_of(i), CHANGE_STATE, old);
+    set_overlay(r, entry_of(i), ev->u.overlay.state);
+    struct effect *change = change_add_local(r, out, entry_of(i), CHANGE_STATE, old);
+    change->u.change.reason = ev->u.overlay.reason;
     protection_state_changed(r, entry_of(i), old, now_ms, out);
     return 0;
 }
