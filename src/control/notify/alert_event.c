@@ -48,7 +48,7 @@ int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r,
     list_init(&tracker->allowances.oldest_first);
     int rc = alerts_init(&tracker->alerts, hash_key);
     if (rc == 0)
-        rc = allowances_init(&tracker->allowances);
+        rc = allowances_init(&tracker->allowances, hash_key);
     if (rc == 0)
         rc = recent_events_init(&tracker->history, cap, hash_key);
     if (rc != 0) {
@@ -358,7 +358,8 @@ static void verify_alert(struct alert_tracker *tracker, struct alert *alert, uin
         alerts_remove(&tracker->alerts, alert); /* a self-check would have reported the fault again if it persisted */
         return;
     }
-    const struct occasion o = occasion_now(tracker, saved->service, wall_us);
+    struct occasion o = occasion_now(tracker, saved->service, wall_us);
+    o.is_verdict_overdue = alert->end_reason != NULL; /* Nobody expects a replacement any more. */
     const struct instance *i = instance_of(tracker, saved);
     bool is_about_instance = alert_event_is_about_instance(saved);
     bool is_service_gone = saved->subject == NULL && o.service->n_registered == 0;
@@ -473,7 +474,7 @@ const char *alert_failure_reason(const struct alert_tracker *tracker, const stru
 {
     if (i->state != STATE_CRITICAL && i->state != STATE_HELD)
         return "";
-    const struct allowance *allowance = allowance_find(&tracker->allowances, i->service, i);
+    const struct allowance *allowance = allowance_of_instance(&tracker->allowances, i);
     const struct alert_event *latest = alert_of_state(tracker, i);
     if (allowance != NULL)
         return cstr_or_empty(allowance->reason);

@@ -2,17 +2,21 @@
 #include "control/notify/allowance.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/hash.h"
 
-static uint64_t subject_hash(const struct service *s, const struct instance *i)
+static uint64_t subject_hash(const struct allowances *all, const char *service, const struct instance *i)
 {
-    const void *const subject[] = {s, i};
-    return hash_bytes(subject, sizeof(subject), 0);
+    char folded[SERVICE_NAME_MAX + 1];
+    if (i != NULL)
+        return hash_bytes(&i, sizeof(i), all->hash_key);
+    return hash_text(label_fold(service, folded), all->hash_key);
 }
 
-int allowances_init(struct allowances *all)
+int allowances_init(struct allowances *all, uint64_t hash_key)
 {
+    all->hash_key = hash_key;
     list_init(&all->oldest_first);
     return map_init(&all->by_subject);
 }
@@ -24,25 +28,34 @@ void allowances_fini(struct allowances *all)
     map_fini(&all->by_subject);
 }
 
-struct allowance *allowance_find(const struct allowances *all, const struct service *s, const struct instance *i)
+struct allowance *allowance_of_instance(const struct allowances *all, const struct instance *i)
 {
-    MAP_FOR_EACH_HASH (struct allowance, a, &all->by_subject, node, subject_hash(s, i))
-        if (a->service == s && a->instance == i)
+    MAP_FOR_EACH_HASH (struct allowance, a, &all->by_subject, node, subject_hash(all, NULL, i))
+        if (a->instance == i)
             return a;
     return NULL;
 }
 
-struct allowance *allowance_begin(struct allowances *all, const struct service *s, const struct instance *i,
-                                  uint64_t wall_us)
+struct allowance *allowance_of_service(const struct allowances *all, const char *service, enum allowance_kind kind)
 {
-    struct allowance *a = allowance_find(all, s, i);
+    MAP_FOR_EACH_HASH (struct allowance, a, &all->by_subject, node, subject_hash(all, service, NULL))
+        if (a->kind == kind && label_equal(a->service, service))
+            return a;
+    return NULL;
+}
+
+struct allowance *allowance_begin(struct allowances *all, enum allowance_kind kind, const char *service,
+                                  const struct instance *i, uint64_t wall_us)
+{
+    struct allowance *a = i != NULL ? allowance_of_instance(all, i) : allowance_of_service(all, service, kind);
     if (a != NULL)
         return a;
-    a = malloc(sizeof(*a));
+    a = malloc(sizeof(*a) + strlen(service) + 1);
     if (a == NULL)
         return NULL;
-    *a = (struct allowance){.service = s, .instance = i, .began_us = wall_us};
-    map_insert(&all->by_subject, &a->node, subject_hash(s, i));
+    *a = (struct allowance){.kind = kind, .instance = i, .began_us = wall_us};
+    strcpy(a->service, service);
+    map_insert(&all->by_subject, &a->node, subject_hash(all, service, i));
     list_push(&all->oldest_first, &a->link);
     return a;
 }

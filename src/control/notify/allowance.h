@@ -1,32 +1,40 @@
-/* The running start allowances: of instances that have yet to become healthy, and of services that have yet to reach
- * min_instances. Times are on the wall clock. Control thread only. */
+/* The running start allowances. Times are on the wall clock. Control thread only. */
 #ifndef CONTROL_NOTIFY_ALLOWANCE_H
 #define CONTROL_NOTIFY_ALLOWANCE_H
 
 #include "model/registry/instance.h"
 
+enum allowance_kind {
+    ALLOWANCE_INSTANCE, /* An instance has yet to become healthy. */
+    ALLOWANCE_COUNT,    /* A service has yet to reach min_instances. */
+    ALLOWANCE_VERDICT,  /* The verdict on a service is pending. It may have left the registry. */
+};
+
 struct allowance {
     struct map_node node;
     struct list link;
-    const struct service *service;
-    const struct instance *instance; /* NULL for the allowance of the service */
+    enum allowance_kind kind;
+    const struct instance *instance; /* for ALLOWANCE_INSTANCE */
     uint64_t began_us;
     char *reason; /* Owned. Why the instance is critical, or NULL. */
+    char service[];
 };
 
 struct allowances {
     struct map by_subject;
     struct list oldest_first;
+    uint64_t hash_key;
 };
 
-int allowances_init(struct allowances *all) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
+int allowances_init(struct allowances *all, uint64_t hash_key) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
 void allowances_fini(struct allowances *all);
-/* `i` is NULL for the service itself. Returns NULL if no allowance is running. */
-struct allowance *allowance_find(const struct allowances *all, const struct service *s, const struct instance *i);
-/* Begins an allowance unless one is running, and returns it, or NULL if out of memory. The caller must end it before
- * its subject leaves the registry. */
-struct allowance *allowance_begin(struct allowances *all, const struct service *s, const struct instance *i,
-                                  uint64_t wall_us);
+/* These return NULL if no allowance is running. */
+struct allowance *allowance_of_instance(const struct allowances *all, const struct instance *i);
+struct allowance *allowance_of_service(const struct allowances *all, const char *service, enum allowance_kind kind);
+/* Begins an allowance unless one is running, and returns it, or NULL if out of memory. `i` is NULL for a service. The
+ * caller must end the allowance of an instance before that leaves the registry. */
+struct allowance *allowance_begin(struct allowances *all, enum allowance_kind kind, const char *service,
+                                  const struct instance *i, uint64_t wall_us);
 void allowance_end(struct allowances *all, struct allowance *a); /* Frees it. Accepts NULL. */
 
 #endif

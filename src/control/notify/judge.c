@@ -72,7 +72,7 @@ static void track_allowance(struct allowances *all, const struct effect *x, uint
 {
     const struct instance *i = x->u.change.instance;
     enum instance_state old = x->u.change.old_state;
-    struct allowance *a = allowance_find(all, i->service, i);
+    struct allowance *a = allowance_of_instance(all, i);
     bool awaits_success = is_unhealthy(i->state) && !i->has_passed;
     if (!awaits_success || is_container(i->spec)) {
         allowance_end(all, a);
@@ -80,7 +80,7 @@ static void track_allowance(struct allowances *all, const struct effect *x, uint
     }
     bool starts_over = !is_unhealthy(old) || (old == STATE_CRITICAL && i->state == STATE_STARTING);
     if (starts_over)
-        a = allowance_begin(all, i->service, i, wall_us);
+        a = allowance_begin(all, ALLOWANCE_INSTANCE, i->service->name, i, wall_us);
     if (a == NULL || i->state == old)
         return;
     char reason[CHECKS_REASON_MAX];
@@ -92,7 +92,7 @@ static bool is_starting(const struct alert_tracker *tracker, const struct instan
 {
     if (is_container(i->spec))
         return i->state == STATE_STARTING;
-    return allowance_find(&tracker->allowances, i->service, i) != NULL;
+    return allowance_of_instance(&tracker->allowances, i) != NULL;
 }
 
 void judge_instance(struct alert_tracker *tracker, const struct occasion *o, const struct instance *i,
@@ -267,16 +267,14 @@ static void update_tag_alert(struct alert_tracker *tracker, const struct occasio
     update_alert(tracker, alerts_find(&tracker->alerts, o->name, subject), &update);
 }
 
-/* Raises an alert for each check tag that has lost its last holder by this change, unless that is a clean stop. A tag
- * that no instance has ever had, such as `replica` on a single database server, raises none. */
+/* Raises an alert for each check tag that has lost its last holder by this change, unless that is a drain or a restart.
+ * A tag that no instance has ever had, such as `replica` on a single database server, raises none. */
 static void judge_former_tags(struct alert_tracker *tracker, const struct occasion *o, const struct effect *x)
 {
     const struct instance_spec *old = x->u.change.old_spec;
     enum instance_state state = x->u.change.new_state;
-    bool is_stopped = kind_of_state[state] == ALERT_REMOVED || state == STATE_STARTING;
-    if (x->u.change.is_removed)
-        is_stopped = kind_of_removal(x) == ALERT_REMOVED;
-    if (old == NULL || is_stopped)
+    bool is_paused = kind_of_state[state] == ALERT_REMOVED || state == STATE_STARTING;
+    if (old == NULL || (is_paused && !x->u.change.is_removed))
         return;
     for (size_t k = spec_n_registered_tags(old); k < old->n_tags; k++)
         update_tag_alert(tracker, o, old->more->tags[k]);
@@ -291,11 +289,11 @@ static void judge_count(struct alert_tracker *tracker, const struct occasion *o)
     if (!is_raised(alert))
         n_counted += s->by_state[STATE_STARTING];
     bool is_short = n_counted < s->policy.min_instances;
-    if (is_short && !is_raised(alert) && !o->is_allowance_over) {
-        if (allowance_begin(&tracker->allowances, s, NULL, o->wall_us) != NULL)
+    if (is_short && !is_raised(alert) && !o->is_count_overdue) {
+        if (allowance_begin(&tracker->allowances, ALLOWANCE_COUNT, o->name, NULL, o->wall_us) != NULL)
             return;
     }
-    allowance_end(&tracker->allowances, allowance_find(&tracker->allowances, s, NULL));
+    allowance_end(&tracker->allowances, allowance_of_service(&tracker->allowances, o->name, ALLOWANCE_COUNT));
     char reason[sizeof("min_instances is 65535")];
     struct alert_update update = update_for(o, SHORTAGE_OF_INSTANCES, is_short ? ALERT_SHORTAGE : ALERT_RESTORED);
     if (is_short) {
@@ -316,6 +314,8 @@ static struct service_facts gather_facts(const struct alert_table *table, const 
         .has_failure = s->n_failed > 0, /* The table may have no room for their alerts. */
         .has_candidate = s->n_registered > s->by_state[STATE_DRAINING] + s->by_state[STATE_MAINTENANCE],
         .was_down = was_down,
+        .has_abandoned_start = o->has_abandoned_start,
+        .is_overdue = o->is_verdict_overdue,
     };
     if (group == NULL)
         return f;
@@ -329,10 +329,24 @@ static struct service_facts gather_facts(const struct alert_table *table, const 
     return f;
 }
 
+/* Returns the kind of event that describes the service now, and times a pending verdict. */
+static enum alert_kind reach_verdict(struct alert_tracker *tracker, const struct occasion *o, bool was_down)
+{
+    struct allowance *pending = allowance_of_service(&tracker->allowances, o->name, ALLOWANCE_VERDICT);
+    struct service_facts facts = gather_facts(&tracker->alerts, o, was_down);
+    facts.has_abandoned_start |= pending != NULL;
+    enum service_verdict verdict = service_verdict(facts);
+    if (verdict != VERDICT_PENDING)
+        allowance_end(&tracker->allowances, pending);
+    else if (allowance_begin(&tracker->allowances, ALLOWANCE_VERDICT, o->name, NULL, o->wall_us) != NULL && was_down)
+        return ALERT_SERVICE_DOWN;
+    if (verdict == VERDICT_DOWN)
+        return ALERT_SERVICE_DOWN;
+    return facts.n_served > 0 ? ALERT_SERVICE_UP : ALERT_REMOVED;
+}
+
 void judge_service(struct alert_tracker *tracker, const struct occasion *o)
 {
-    static const enum alert_kind kinds[] = {
-        [VERDICT_UP] = ALERT_SERVICE_UP, [VERDICT_DOWN] = ALERT_SERVICE_DOWN, [VERDICT_IDLE] = ALERT_REMOVED};
     struct alert_group *group = alerts_find_group(&tracker->alerts, o->name);
     if (group != NULL) {
         LIST_FOR_EACH_SAFE (struct alert, shortage, &group->shortages, in_group) {
@@ -344,9 +358,8 @@ void judge_service(struct alert_tracker *tracker, const struct occasion *o)
     judge_count(tracker, o);
 
     struct alert *alert = alerts_find(&tracker->alerts, o->name, NULL);
-    enum service_verdict verdict = service_verdict(gather_facts(&tracker->alerts, o, is_raised(alert)));
-    struct alert_update update = update_for(o, NULL, kinds[verdict]);
-    if (verdict == VERDICT_DOWN)
+    struct alert_update update = update_for(o, NULL, reach_verdict(tracker, o, is_raised(alert)));
+    if (update.event.kind == ALERT_SERVICE_DOWN)
         update.event.severity = SEVERITY_CRITICAL;
     update.spec = o->spec;
     update.is_unregistered = o->service->n_registered == 0;
@@ -389,6 +402,8 @@ void alert_tracker_change(struct alert_tracker *tracker, const struct effect *ch
     };
     CSTR_COPY(o.name, o.service->name);
     if (change->u.change.instance != NULL) {
+        bool is_stopped = change->u.change.is_removed || kind_of_state[change->u.change.new_state] == ALERT_REMOVED;
+        o.has_abandoned_start = is_stopped && is_unhealthy(change->u.change.old_state);
         track_allowance(&tracker->allowances, change, wall_us);
         if (change->u.change.is_removed)
             judge_removal(tracker, &o, change);
@@ -405,8 +420,10 @@ static void expire_allowance(struct alert_tracker *tracker, struct allowance *a,
 {
     char reason[CHECKS_REASON_MAX];
     const struct instance *i = a->instance;
-    struct occasion o = occasion_now(tracker, a->service->name, wall_us);
-    o.is_allowance_over = i == NULL;
+    struct occasion o = occasion_now(tracker, a->service, wall_us);
+    o.is_count_overdue = a->kind == ALLOWANCE_COUNT;
+    o.is_verdict_overdue = a->kind == ALLOWANCE_VERDICT;
+    o.has_abandoned_start = o.is_verdict_overdue; /* Otherwise the service is down, and this has no effect. */
     CSTR_COPY(reason, cstr_or_empty(a->reason));
     allowance_end(&tracker->allowances, a);
     if (i != NULL) {

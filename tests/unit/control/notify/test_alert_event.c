@@ -114,7 +114,9 @@ static void removal_resolves_alerts(void **state)
     dns_fixture_report(&f.dns, "web", "a", CHECK_CRITICAL);
     assert_string_equal(new_events(), "critical web/a (0/1), service_down web/ (0/1)");
     dns_fixture_remove(&f.dns, "web", "a");
-    assert_string_equal(new_events(), "removed web/a (0/0), removed web/ (0/0)");
+    assert_string_equal(new_events(), "removed web/a (0/0)");
+    notify_advance(&f, START_ALLOWANCE_MS);
+    assert_string_equal(new_events(), "removed web/ (0/0)");
 }
 
 static void never_healthy_service_is_down_after_its_allowance(void **state)

@@ -95,6 +95,42 @@ static void replacement_that_never_passes_is_an_outage(void **state)
     expect_active(0);
 }
 
+static void outage_lasts_through_the_gap_of_a_deployment(void **state)
+{
+    notify_add(&f, "web", "a", 0);
+    report("a", CHECK_CRITICAL);
+    expect_after(MINUTE, "0 ops: service_down web critical web/a\n");
+    dns_fixture_drain(&f.dns, "web", "a", false);
+    expect_after(10 * SECOND, "60 ops: removed web/a after 60s\n");
+    dns_fixture_remove(&f.dns, "web", "a");
+    expect_after(10 * SECOND, "");
+    start("b", CHECK_OF_CONTAINER);
+    expect_after(2 * MINUTE, "");
+    dns_fixture_remove(&f.dns, "web", "b");
+    expect_after(10 * SECOND, "");
+    notify_add(&f, "web", "c", 0);
+    expect_after(HOUR, "210 ops: service_up web after 210s\n");
+}
+
+static void retries_share_one_allowance(void **state)
+{
+    for (int i = 0; i < 5; i++) {
+        start("a", CHECK_OF_CONTAINER);
+        notify_advance(&f, 39 * SECOND);
+        dns_fixture_remove(&f.dns, "web", "a");
+        notify_advance(&f, SECOND);
+    }
+    expect_after(HOUR, "99 ops: service_down web\n259 ops: removed web after 160s\n");
+}
+
+static void stop_during_the_start_is_silent(void **state)
+{
+    start("a", "ttl 1d");
+    notify_advance(&f, 10 * SECOND);
+    dns_fixture_remove(&f.dns, "web", "a");
+    expect_after(HOUR, "");
+}
+
 static void agent_times_the_allowance_of_a_container(void **state)
 {
     start("a", CHECK_OF_CONTAINER);
@@ -170,7 +206,7 @@ static void loop_of_new_ids_is_one_message(void **state)
     assert_string_equal(alert_latest(f.nodes[0].events, "web", "i0")->reason, "90 times in a row");
     expect_active(2);
     notify_add(&f, "web", "fixed", 0);
-    expect_after(HOUR, "1199 ops: removed web/i0 after 1190s service_up web after 1190s\n");
+    expect_after(HOUR, "960 ops: service_up web after 951s\n1199 ops: removed web/i0 after 1190s\n");
     expect_active(0);
 }
 
@@ -221,6 +257,10 @@ static void losing_the_last_holder_of_a_check_tag_is_an_alert(void **state)
     report("b", CHECK_PASSING);
     expect_after(MINUTE, "360 ops: passing web/b after 60s restored web/tag primary after 60s\n");
     dns_fixture_remove(&f.dns, "web", "b");
+    expect_after(MINUTE, "420 ops: shortage web/tag primary\n");
+    report("a", CHECK_PASSING);
+    expect_after(MINUTE, "480 ops: restored web/tag primary after 60s\n");
+    dns_fixture_remove(&f.dns, "web", "a");
     expect_after(HOUR, "");
 }
 
@@ -230,6 +270,9 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
         TEST(slow_start_is_silent),
         TEST(replacement_that_never_passes_is_an_outage),
+        TEST(outage_lasts_through_the_gap_of_a_deployment),
+        TEST(retries_share_one_allowance),
+        TEST(stop_during_the_start_is_silent),
         TEST(agent_times_the_allowance_of_a_container),
         TEST(each_replacement_ends_one_loss),
         TEST(replacement_may_precede_the_expiry),

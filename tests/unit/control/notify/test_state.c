@@ -319,7 +319,7 @@ static void malformed_state_is_skipped(void **state)
     notify_advance(&f, MINUTE);
     /* Two valid values refer to web and web/a, which are reported because they are not registered. */
     assert_string_equal(notify_log(&f),
-                        "0 ops: removed web after 1700000100s\n70 ops: removed web/a after 1700000100s\n");
+                        "70 ops: removed web/a after 1700000100s removed web after 1700000160s\n");
     notify_fixture_fini(&f);
 }
 
