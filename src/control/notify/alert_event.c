@@ -109,7 +109,7 @@ void alert_history_restore(struct alert_tracker *tracker, const struct alert_eve
     if (tracker->has_new_events || saved->number <= tracker->history.last)
         return;
     struct alert_record *r;
-    if (alert_record_new(saved, NULL, &r) != 0)
+    if (alert_record_new(saved, saved->spec, &r) != 0)
         return;
     recent_events_append(&tracker->history, r);
     alert_record_unref(r);
@@ -322,8 +322,11 @@ struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct 
             return NULL;
     } else if (saved->service != NULL && saved->number > alert->newest->event.number) {
         /* Another notifier's saved copy was older, so use the newer event. */
+        struct alert_event event = *saved;
         struct alert_record *r;
-        if (alert_record_new(saved, alert->newest->spec, &r) == 0) {
+        if (event.reason[0] == '\0' && event.kind == alert->newest->event.kind) /* A delivered reason is not saved. */
+            event.reason = alert->newest->event.reason;
+        if (alert_record_new(&event, alert->newest->spec, &r) == 0) {
             alerts_update(&tracker->alerts, alert, r);
             alerts_set_unverified(&tracker->alerts, alert, alert_is_active(alert));
         }
@@ -341,7 +344,7 @@ static void verify_loss(struct alert_tracker *tracker, const struct occasion *o,
         end_loss(tracker, o, alert, alert->end_reason);
     } else if (update.event.subject == NULL) { /* The alerts of its instances need not have been saved. */
         update_alert(tracker, alert, &update);
-    } else if (is_loss(update.event.kind)) {
+    } else if (alert_kind_is_loss(update.event.kind)) {
         update_alert(tracker, alert, &update);
         end_loss_if_replaced(tracker, o, alert);
     } else {
@@ -364,10 +367,11 @@ static void verify_alert(struct alert_tracker *tracker, struct alert *alert, uin
     bool is_about_instance = alert_event_is_about_instance(saved);
     bool is_service_gone = saved->subject == NULL && o.service->n_registered == 0;
     bool has_other_cause = o.service->policy.min_instances > 0 || !list_is_empty(&alert->group->losses);
+    bool is_cause_known = has_other_cause || (alert->is_recalled && alert->end_reason == NULL);
     if (i != NULL) {
         char reason[CHECKS_REASON_MAX];
         judge_instance(tracker, &o, i, checks_reason(i->checks, reason));
-    } else if (is_about_instance || (is_service_gone && !has_other_cause)) {
+    } else if (is_about_instance || (is_service_gone && !is_cause_known)) {
         verify_loss(tracker, &o, alert);
         if (!is_about_instance)
             return;
@@ -410,28 +414,38 @@ static bool is_registered(const struct alert_tracker *tracker, const struct aler
     return !alert_event_is_about_instance(event) || registry_instance(s, event->subject) != NULL;
 }
 
-/* Replays the last day's events of subjects that are not registered, oldest first. */
-static void recall_vanished(struct alert_tracker *tracker, uint64_t wall_us)
+/* Gives an active alert what the same event in the history knows: its reason, its time and a lost instance's spec. */
+static void recall_details(struct alert_table *table, struct alert *alert, const struct alert_event *saved)
 {
-    uint64_t changes_before = tracker->alerts.n_changes;
-    for (uint32_t i = 0; i < tracker->history.n; i++) {
-        const struct alert_event *event = recent_events_at(&tracker->history, i);
-        bool is_too_old = event->wall_us + ALERT_RETENTION_MS * 1000 < wall_us;
-        if (event->service == NULL || is_too_old || is_registered(tracker, event))
-            continue;
-        struct alert *alert = alerts_find(&tracker->alerts, event->service, event->subject);
-        bool is_lost_or_down = is_loss(event->kind) || event->kind == ALERT_SERVICE_DOWN;
-        if (alert == NULL) {
-            struct alert_update update = {*event, .skips_history = true, .is_unregistered = true,
-                                          .is_cluster_wide = true};
-            if (is_lost_or_down)
-                update_alert(tracker, alert, &update);
-        } else if (alert->change <= changes_before) { /* It comes from a notifier's saved state. */
-            alert->left_without_deregistering = is_lost_or_down;
-        } else if (!is_lost_or_down) {
-            /* This loop added it for an earlier event, and the subject came back later. */
-            alerts_remove(&tracker->alerts, alert);
-        }
+    struct alert_event event = *saved;
+    struct instance_spec *spec = alert->newest->spec != NULL ? alert->newest->spec : saved->spec;
+    struct alert_record *r;
+    event.number = MAX(event.number, alert->newest->event.number);
+    if (!alert_is_active(alert) || event.kind != alert->newest->event.kind || alert_record_new(&event, spec, &r) != 0)
+        return;
+    alert->began_us = MIN(alert->began_us, event.wall_us);
+    alerts_update(table, alert, r);
+}
+
+/* Restores a subject's alert from its latest event in the history. Ignores the older ones, which must come later. */
+static void recall_alert(struct alert_tracker *tracker, const struct alert_event *event, uint64_t wall_us)
+{
+    struct alert *alert = alerts_find(&tracker->alerts, event->service, event->subject);
+    bool is_gone = !is_registered(tracker, event);
+    bool is_too_old = is_gone && event->wall_us + ALERT_RETENTION_MS * 1000 < wall_us;
+    if (is_too_old || (alert != NULL && alert->is_recalled))
+        return;
+    if (alert == NULL) {
+        alert = add_saved_alert(tracker, event, event->severity);
+        if (alert == NULL)
+            return;
+        alerts_set_evictable(&tracker->alerts, alert, is_gone || !alert_is_active(alert));
+    }
+    recall_details(&tracker->alerts, alert, event);
+    alert->is_recalled = true;
+    if (is_gone) {
+        alert->n_expected = event->n_served + 1;
+        alert->left_without_deregistering = alert_kind_is_loss(event->kind) || event->kind == ALERT_SERVICE_DOWN;
     }
 }
 
@@ -450,7 +464,11 @@ static void recall_crashes(struct alert_tracker *tracker)
 
 void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us)
 {
-    recall_vanished(tracker, wall_us);
+    for (uint32_t i = tracker->history.n; i > 0; i--) {
+        const struct alert_event *event = recent_events_at(&tracker->history, i - 1);
+        if (event->service != NULL)
+            recall_alert(tracker, event, wall_us);
+    }
     recall_crashes(tracker);
 }
 

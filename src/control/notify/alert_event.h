@@ -31,6 +31,12 @@ enum alert_kind {
 const char *alert_kind_name(enum alert_kind k); /* returns the user-visible name, such as "critical" */
 bool alert_kind_is_failure(enum alert_kind k);  /* true if the event raises an alert, false if it resolves one */
 
+/* Returns true for the failures that end an instance's registration. */
+static inline bool alert_kind_is_loss(enum alert_kind k)
+{
+    return k == ALERT_EXPIRED || k == ALERT_CRASHED;
+}
+
 enum alert_severity { SEVERITY_INFO, SEVERITY_WARNING, SEVERITY_CRITICAL };
 const char *alert_severity_name(enum alert_severity s); /* returns "info", "warning" or "critical" */
 
@@ -49,9 +55,9 @@ struct alert_event {
     const char *service;          /* display name, or NULL for an event about the server itself */
     /* Instance ID, shortage or server component ("store", "node b"). NULL for an event about a whole service. */
     const char *subject;
-    const char *reason;               /* one line, such as check output or a store error; may be "" */
-    const struct instance_spec *spec; /* the instance's spec, or NULL if not applicable or no longer known */
-    uint32_t n_served, n_registered;  /* the service's instance counts after the event */
+    const char *reason;              /* one line, such as check output or a store error; may be "" */
+    struct instance_spec *spec;      /* the instance's spec, or NULL if not applicable or no longer known */
+    uint32_t n_served, n_registered; /* the service's instance counts after the event */
 };
 
 static inline bool alert_event_is_about_instance(const struct alert_event *event)

@@ -7,6 +7,7 @@
 
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "model/spec/author.h"
 
 #define NO_NAME "-"
 
@@ -79,4 +80,20 @@ bool alert_line_parse(char *line, struct alert_event *out)
         out->subject = subject;
     out->reason = tab + 1;
     return has_valid_names(out);
+}
+
+void alert_line_write_lost(const struct instance_spec *spec, struct buf *out)
+{
+    char address[ADDRESS_TEXT_MAX];
+    buf_printf(out, "lost %s %s %u %s\n", spec->id, spec_address(spec, address), spec->port, spec_author(spec));
+}
+
+struct instance_spec *alert_line_parse_lost(const char *line)
+{
+    char id[256], address[256], port[256], author[256];
+    if (sscanf(line, "lost %255s %255s %255s %255s", id, address, port, author) != 4)
+        return NULL;
+    const struct spec_input input = {.id = id, .address = address, .port = port, .author = author};
+    struct instance_spec *spec;
+    return spec_new(&input, &spec_default_limits, &spec, NULL) == 0 ? spec : NULL;
 }

@@ -3,7 +3,12 @@
  *     0 1 3588300000000002 1797715814000000 0 2 3 web a-1 http://:80/: connection refused
  *     │ │ └ number         └ time           │ │ └ registered       └ reason, after a tab
  *     │ └ severity                          │ └ served
- *     └ kind                                └ start time of the resolved alert, or 0 */
+ *     └ kind                                └ start time of the resolved alert, or 0
+ *
+ * In the history, the event of a lost instance follows a line with what the registry no longer knows. Release 1.0 skips
+ * it as invalid.
+ *
+ *     lost a-1 10.0.0.5 80 remote:app1 */
 #ifndef CONTROL_NOTIFY_ALERT_LINE_H
 #define CONTROL_NOTIFY_ALERT_LINE_H
 
@@ -19,5 +24,10 @@ void alert_line_write(const struct alert_event *event, struct buf *out);
 bool alert_line_next(const char **at, const char *end, char out[ALERT_LINE_MAX]) MUST_CHECK;
 /* Parses a line (without newline) in place; the strings in `out` point into it. Returns false if it is invalid. */
 bool alert_line_parse(char *line, struct alert_event *out);
+
+/* Appends the line of a lost instance, including the newline. */
+void alert_line_write_lost(const struct instance_spec *spec, struct buf *out);
+/* Returns a new spec with the ID, address, port and author in such a line, or NULL for any other line. */
+struct instance_spec *alert_line_parse_lost(const char *line);
 
 #endif

@@ -75,6 +75,7 @@ struct alert {
     uint64_t sent, sent_active;
     uint64_t matched;      /* bitmask of the notifiers whose filters match the alert */
     uint64_t excluded;     /* see struct condition */
+    bool is_recalled;      /* the restored history has an event of its subject */
     bool is_silenced;      /* a silence covers the alert */
     uint64_t service_hash; /* hash of the service name, or 0 for an alert about the server */
     char key[];            /* normalised "service/id", "service/" or "/component" */
@@ -136,9 +137,9 @@ const struct service *alert_tracker_service(const struct alert_tracker *tracker,
  * unverified. Returns NULL if memory runs out. */
 struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct alert_event *saved, uint64_t began_us,
                                     enum alert_severity severity);
-/* Rebuilds, after a restart, the alerts of unregistered instances that expired and of unregistered services that went
- * down. Uses the last day of the restored history, because the notifiers' saved state may lack these alerts. Also
- * resumes crash loops. Adds no events to the history. */
+/* Rebuilds the alerts of instances and services from the restored history, after a restart. The notifiers' saved state
+ * may lack them, and the registry does not tell whether a start allowance is over. The active ones are marked
+ * unverified. Also resumes crash loops. Adds no events to the history. */
 void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us);
 /* Returns the latest event of an instance, or of a service if `id` is NULL. Returns NULL if it has no alert. */
 const struct alert_event *alert_latest(const struct alert_tracker *tracker, const char *service, const char *id);

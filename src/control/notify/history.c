@@ -37,17 +37,23 @@ void history_load(struct history *h, const char *key, const void *value, size_t 
     const char *end = at + len;
     char line[ALERT_LINE_MAX];
     bool is_first = true;
+    struct instance_spec *lost = NULL; /* from the previous line */
     while (alert_line_next(&at, end, line)) {
         struct alert_event event;
         bool is_valid = alert_line_parse(line, &event);
+        event.spec = lost;
+        if (is_valid && event.number != 0)
+            alert_history_restore(h->tracker, &event);
+        spec_unref(lost);
+        lost = alert_line_parse_lost(line);
         if (!is_valid || event.number == 0)
             continue;
-        alert_history_restore(h->tracker, &event);
         if (is_first)
             h->from = event.number - 1;
         is_first = false;
         h->saved = event.number;
     }
+    spec_unref(lost);
 }
 
 /* A `len` of 0 deletes the chunk. */
@@ -60,7 +66,7 @@ static void save_chunk(struct history *h, uint32_t chunk, const void *value, siz
 
 static bool has_room_for_line(const struct buf *chunk)
 {
-    return chunk->len + ALERT_LINE_MAX <= HISTORY_CHUNK;
+    return chunk->len + 2 * ALERT_LINE_MAX <= HISTORY_CHUNK;
 }
 
 /* Rewrites the current chunk with as many events as fit. If it is full, starts a new one and deletes the oldest. */
@@ -72,6 +78,8 @@ static void write_chunk(struct history *h)
         const struct alert_event *event = alert_history_next(h->tracker, last_number);
         if (event == NULL)
             break;
+        if (alert_kind_is_loss(event->kind) && event->spec != NULL)
+            alert_line_write_lost(event->spec, &value);
         alert_line_write(event, &value);
         last_number = event->number;
     }

@@ -374,7 +374,7 @@ static void judge_change(struct alert_tracker *tracker, const struct occasion *o
     char reason[CHECKS_REASON_MAX] = "";
     const struct instance *i = x->u.change.instance;
     const struct alert_event *latest = alert_latest(tracker, o->name, i->spec->id);
-    bool is_back = latest != NULL && is_loss(latest->kind);
+    bool is_back = latest != NULL && alert_kind_is_loss(latest->kind);
     if (i->state == STATE_CRITICAL || i->state == STATE_HELD)
         effect_health_reason(x, reason);
     judge_instance(tracker, o, i, reason);

@@ -39,12 +39,6 @@ struct occasion {
     bool is_verdict_overdue;   /* ALLOWANCE_VERDICT is over, or does not apply. */
 };
 
-/* Returns true for the failures that end an instance's registration. */
-static inline bool is_loss(enum alert_kind k)
-{
-    return k == ALERT_EXPIRED || k == ALERT_CRASHED;
-}
-
 static inline bool is_raised(const struct alert *alert) /* Accepts NULL. */
 {
     return alert != NULL && alert_is_active(alert);

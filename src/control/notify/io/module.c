@@ -265,7 +265,7 @@ static void load_settings(struct alerting *n)
 
 /* Tells the scheduler whether this node leads, and through which notifiers it sends. Loads the history at the first
  * call and whenever the node becomes the leader, and the delivery state of the notifiers that it takes over. The first
- * call also rebuilds the alerts of expired instances and services from the history. */
+ * call also rebuilds the alerts of instances and services from the history. */
 static void update_role(struct alerting *n)
 {
     bool is_leader = n->deps.role->is_leader;

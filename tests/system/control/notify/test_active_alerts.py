@@ -77,6 +77,37 @@ def test_dismissal_ends_the_alerts_of_instances_that_are_gone_at_all_nodes(clust
     wait_until(lambda: active(c[1]) == remaining)
 
 
+def described(node):
+    return sorted((a["event"], a["id"] or "", a["reason"], a["author"] or "") for a in map(pairs, node.call("ALERTS")))
+
+
+@pytest.mark.parametrize("is_cluster", [False, True])
+def test_a_restart_keeps_the_alerts_as_they_are(request, is_cluster):
+    if is_cluster:
+        nodes = list(request.getfixturevalue("cluster")(nodes=2))
+    else:
+        nodes = [request.getfixturevalue("server")(options={"store.type": "sqlite", "store.path": "{directory}/db"})]
+    s = nodes[0]
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "gone", "SOURCE", "a file")
+    s.call("DEREGISTER", "web", "gone", "CRASHED")
+    # Its alert outlasts the new checks, which have never passed. A restart must not give them a new allowance.
+    s.call("REGISTER", "db", "10.0.0.2", 80, "ID", "new", "TTL", "1h", "CHECK", "ttl 1h")
+    for status in ("PASSING", "CRITICAL"):
+        s.call("REPORT", "db", "new", status, "no data")
+    s.call("REGISTER", "db", "10.0.0.3", 80, "ID", "new", "TTL", "1h", "CHECK", "ttl 2h")
+    s.call("REGISTER", "mail", "10.0.0.4", 80, "ID", "old", "TTL", "1h", "CHECK", "ttl 1h")
+    for status in ("PASSING", "CRITICAL"):
+        s.call("REPORT", "mail", "old", status, "disk full")
+    before = described(s)
+    assert [alert[:3] for alert in before if alert[1]] == [
+        ("crashed", "gone", "a file"), ("critical", "new", "ttl 1h: no data"), ("critical", "old", "ttl 1h: disk full")]
+    for node in nodes:
+        node.stop()
+        node.start()
+        wait_until(lambda: [alert for alert in described(node) if alert[0] != "degraded"] == before, 20)
+    assert "its alert has ended" in rollcall(s, "deregister", "web", "10.0.0.1")
+
+
 def test_a_silence_says_whether_it_is_saved(cluster):
     def silences(node):
         return [(s["service"], s["author"], bool(s["saved"])) for s in map(pairs, node.call("SILENCE"))]

@@ -318,8 +318,7 @@ static void malformed_state_is_skipped(void **state)
     notify_fixture_set_leader(&f, 1);
     notify_advance(&f, MINUTE);
     /* Two valid values refer to web and web/a, which are reported because they are not registered. */
-    assert_string_equal(notify_log(&f),
-                        "70 ops: removed web/a after 1700000100s removed web after 1700000160s\n");
+    assert_string_equal(notify_log(&f), "70 ops: removed web/a after 1700000100s removed web after 1700000160s\n");
     notify_fixture_fini(&f);
 }
 
