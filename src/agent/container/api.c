@@ -70,6 +70,8 @@ static int read_signal(const char *text)
 
 static enum api_action read_action(const char *action)
 {
+    if (strcmp(action, "create") == 0)
+        return API_CREATED;
     if (strcmp(action, "start") == 0 || strcmp(action, "unpause") == 0) /* Podman lists no paused container. */
         return API_STARTED;
     if (strcmp(action, "kill") == 0)
@@ -183,11 +185,13 @@ struct api_state api_read_state(const json_t *container)
     const json_t *state = json_object_get(container, "State");
     const json_t *config = json_object_get(container, "Config");
     const char *status = object_text(state, "Status");
+    const char *policy = object_text(object_child(container, "HostConfig", "RestartPolicy"), "Name");
     struct api_state out = {
         .is_paused = strcmp(status, "paused") == 0,
         .is_stopping = strcmp(status, "stopping") == 0,
         .is_restarting = strcmp(status, "restarting") == 0,
         .is_removing = strcmp(status, "removing") == 0,
+        .restarts_always = strcmp(policy, "always") == 0 || strcmp(policy, "unless-stopped") == 0,
         .is_auto_removed = json_is_true(object_child(container, "HostConfig", "AutoRemove")),
         .exit_status = read_exit_status(json_object_get(state, "ExitCode")),
         .started_s = clock_parse_iso(object_text(state, "StartedAt")),
@@ -196,6 +200,7 @@ struct api_state api_read_state(const json_t *container)
     };
     /* State.Running is true while Docker waits to restart a container, and false while Podman stops one. */
     out.is_running = strcmp(status, "running") == 0 || out.is_paused || out.is_stopping;
+    out.is_waiting = strcmp(status, "created") == 0 && out.exit_status == 0;
     if (out.stop_signal == 0)
         out.stop_signal = API_SIGTERM;
     read_health(state, &out);

@@ -27,6 +27,7 @@ struct api_version {
 bool api_read_version(const json_t *response, struct api_version *out);
 
 enum api_action {
+    API_CREATED,
     API_STARTED,
     API_SIGNALED,
     API_EXITED,
@@ -52,8 +53,10 @@ uint64_t api_summary_hash(const json_t *summary);
 struct api_state {
     bool is_running; /* It has processes, so it may also be paused or stopping. */
     bool is_paused, is_stopping, is_restarting, is_removing;
+    bool is_waiting;          /* It has been created, and no start has succeeded or failed yet. */
+    bool restarts_always;     /* even after an exit with the status 0 */
     bool is_auto_removed;     /* by the engine when it exits, as with --rm */
-    int exit_status;          /* of the last run */
+    int exit_status;          /* of the last run; Docker also sets it if a start fails */
     enum check_status health; /* the verdict of the HEALTHCHECK, or CHECK_NONE if there is no HEALTHCHECK */
     const char *health_text;  /* a constant that explains `health`, or NULL */
     bool is_unhealthy;        /* `health` is critical, and not just because the HEALTHCHECK is still starting. */

@@ -6,6 +6,7 @@
 
 #define UNNAMED_SIGNAL_MS     5000U /* An exit within this time is the effect of the signal. */
 #define STATUS_SIGNALED       128   /* plus the number of the signal */
+#define EARLY_EXIT_S          10    /* Docker itself takes a shorter run for a failed start. */
 #define PROBE_DELAY_MIN_MS    50U
 #define PROBE_DELAY_MAX_MS    5000U
 #define PROBE_DELAY_ORPHAN_MS 1000U
@@ -66,6 +67,11 @@ bool lifecycle_is_crash(const struct container_lifecycle *l, int exit_status, bo
     if (is_podman && exit_status == STATUS_SIGNALED + API_SIGKILL)
         return now_ms < l->unnamed_signal_until_ms;
     return true;
+}
+
+bool lifecycle_has_quit_early(const struct container_lifecycle *l, const struct api_state *state, double now_s)
+{
+    return state->restarts_always && !l->was_asked_to_stop && now_s - state->started_s < EARLY_EXIT_S;
 }
 
 bool lifecycle_inspected(struct container_lifecycle *l, const struct api_state *state, bool has_port, uint64_t now_ms)

@@ -11,8 +11,10 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/clock.h"
 #include "base/duration.h"
+#include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
@@ -259,6 +261,35 @@ static bool has_crashed(const struct run *r)
     return r->child.has_exited && r->child.status != 0 && !was_asked_to_stop;
 }
 
+/* Raises the alert `crashed` for a program that has never been registered, through an instance that is never served.
+ * It has an ID of its own, because a running predecessor may have the program's. `status` is 0 if its port
+ * did not open. Errors are ignored. */
+static void report_failed_start(const struct run *r, const char *program, int status)
+{
+    const struct registration *g = &r->registration;
+    char id[INSTANCE_ID_MAX + 1], source[SOURCE_MAX + 1];
+    snprintf(id, sizeof(id), "failed-start-%08x", (unsigned)hash_text(g->port, hash_text(g->address, 0)));
+    if (status == 0)
+        snprintf(source, sizeof(source), "%.100s (its port did not open)", program);
+    else
+        snprintf(source, sizeof(source), "%.100s (exit status %d)", program, status);
+    const char *const registration[] = {"REGISTER", g->service, g->address, g->port,  "ID",  id,
+                                        "SOURCE",   source,     "CHECK",    "ttl 1h", "TTL", "1m"};
+    const char *const crash[] = {"DEREGISTER", g->service, id, "CRASHED"};
+    struct client_options options = r->cli->client;
+    options.timeout_ms = MIN(options.timeout_ms, LEASE_EXIT_TIMEOUT_MS);
+    struct client c;
+    struct reply reply;
+    struct err e;
+    client_init(&c, &options);
+    if (client_open(&c, &e) == 0 && client_call(&c, registration, ARRAY_LEN(registration), &reply, &e) == 0) {
+        reply_fini(&reply);
+        if (client_call(&c, crash, ARRAY_LEN(crash), &reply, &e) == 0)
+            reply_fini(&reply);
+    }
+    client_close(&c);
+}
+
 int cli_cmd_run(struct cli *cli, struct args *a)
 {
     struct run r = {
@@ -275,19 +306,25 @@ int cli_cmd_run(struct cli *cli, struct args *a)
     a->operands[a->n_operands] = NULL; /* argv has room, because the operands overwrote the options */
     cli->client.interrupt_fd = signals_block();
     status = child_start(&r.child, a->operands);
-    if (status != CLI_OK)
+    if (status != CLI_OK) {
+        find_local_address(&r);
+        report_failed_start(&r, a->operands[0], status);
         return status;
+    }
     registration_add_renew_timeout(&r.registration);
     keepalive_init(&r.keepalive, cli, &r.registration, stderr); /* stdout belongs to the child */
     r.keepalive.retries_all_errors = true;
     find_local_address(&r);
     status = wait_for_port(&r);
+    bool has_timed_out = status != CLI_OK;
     if (status == CLI_OK)
         status = supervise(&r);
     bool is_crash = has_crashed(&r);
     if (status != CLI_OK)
         status = terminate_child(&r, status);
     (void)keepalive_end(&r.keepalive, is_crash);
+    if (has_timed_out || (is_crash && r.keepalive.id[0] == '\0'))
+        report_failed_start(&r, a->operands[0], has_timed_out ? 0 : r.child.status);
     /* A requested stop is a success. Supervisors would report the status 128 + SIGTERM as a failure. */
     bool is_stopped = r.stop_signal == SIGTERM && r.child.status == 128 + SIGTERM;
     if (status != CLI_OK || is_stopped)

@@ -34,7 +34,8 @@ class FakeContainer:
     """The methods change the container, and send the events that the engine would."""
 
     def __init__(self, engine, name, labels, *, address=None, health=None, published=None, listens=True,
-                 image_labels=None, stop_signal=None, stop_timeout=None, network_of=None, host_network=False):
+                 image_labels=None, stop_signal=None, stop_timeout=None, network_of=None, host_network=False,
+                 restart="no", starts=True):
         """`published` is a pair of host address and port for the container's only port. `health` is the status of its
         HEALTHCHECK, if any. An `address` of "" stands for rootless Podman."""
         self.engine, self.name, self.health, self.published = engine, name, health, published
@@ -51,7 +52,12 @@ class FakeContainer:
         self.unlock = threading.Event()  # While it is clear, an inspection waits, as it does for the container's lock.
         self.unlock.set()
         self.close_port()
-        self.start(listens)
+        self.restart = restart
+        if starts:
+            self.start(listens)
+        else:
+            engine.containers[self.id] = self
+            engine.send(self, "create")
 
     def close_port(self):
         """Makes the port refuse connections, but keeps it reserved."""
@@ -75,6 +81,10 @@ class FakeContainer:
         if not self.engine.is_podman:
             self.engine.send(self, "connect")
         self.engine.send(self, "start")
+
+    def fail_to_start(self):
+        self.exit_code = 127
+        self.engine.send(self, "disconnect")
 
     def kill(self, number):
         """Sends a signal, which the container survives until exit()."""
@@ -145,6 +155,7 @@ class FakeContainer:
         if self.health is None and not is_podman:
             del out["State"]["Health"]
         out["Config"].update(Labels=self.labels, ExposedPorts={f"{self.port}/tcp": {}})
+        out["HostConfig"]["RestartPolicy"] = {"Name": self.restart}
         if self.stop_signal is not None:
             out["Config"]["StopSignal"] = str(int(signal.Signals[self.stop_signal])) if is_podman else self.stop_signal
         if self.stop_timeout is not None:

@@ -180,6 +180,39 @@ def test_an_exit_before_the_first_inspection_is_a_crash(host):
     assert listed(host.server, "web") == [] and alerts(host.server, "job") == []
 
 
+def test_a_container_that_cannot_start_has_crashed(host):
+    host.start_agent()
+    host.catch_up()
+    idle, web = (host.engine.run(name, {"rollcall.service": name}, starts=False) for name in ("idle", "web"))
+    host.catch_up()
+    web.fail_to_start()
+    wait_until(lambda: alerts(host.server, "web") == ["crashed", "service_down"], 20)
+    assert listed(host.server, "idle") == [] and alerts(host.server, "idle") == []
+
+
+def test_a_container_that_is_removed_before_its_inspection_has_crashed(host):
+    host.start_agent()
+    host.catch_up()
+    web = host.engine.run("web", WEB, starts=False)
+    host.catch_up()
+    with host.engine.lock:
+        web.start(listens=False)
+        web.exit(code=1)
+        web.remove()
+    wait_until(lambda: alerts(host.server, "web") == ["crashed", "service_down"], 20)
+
+
+def test_an_early_exit_is_a_crash_if_the_engine_always_restarts(host):
+    host.start_agent()
+    stopped, web = (host.engine.run(name, {"rollcall.service": name}, restart="always") for name in ("stopped", "web"))
+    wait_until(lambda: host.served("stopped") and host.served("web"))
+    stopped.begin_stop()
+    stopped.exit()
+    web.exit("restarting")
+    wait_until(lambda: alerts(host.server, "web") == ["crashed", "service_down"], 20)
+    assert alerts(host.server, "stopped") == []
+
+
 def test_new_container_is_served_once_it_listens(host):
     host.start_agent()
     with socket.create_server((HOST, 0)) as proxy:  # Like docker-proxy, it accepts at once.

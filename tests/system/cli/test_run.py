@@ -51,6 +51,16 @@ def test_exit_status_is_propagated(server, program, status):
     with run(s, program=program) as cli:
         assert cli.end() == status
     assert s.call("LIST") == []
+    assert alerts(s, "web") == ([] if status in (0, 128 + signal.SIGTERM) else ["crashed", "service_down"])
+
+
+def test_a_failed_start_spares_the_instance_with_the_same_id(server):
+    s = server()
+    s.call("REGISTER", "web", "127.0.0.9", 80, "ID", "web1")
+    with run(s, "--id", "web1", program=["false"]) as cli:
+        assert cli.end() == 1
+    assert [i["state"] for i in listed(s, "web")] == ["passing"] and alerts(s, "web") == ["crashed"]
+    assert "false (exit status 1)" in s.cli("alerts").stdout
 
 
 def test_registers_once_the_port_is_open(server):

@@ -144,9 +144,13 @@ static void put(struct container *c, struct lifecycle_verdict verdict)
 }
 
 /* Ends a run after its exit, and reports a crash as such, even if the container has not been put yet. */
-static void end_exited_run(struct container *c, int exit_status)
+static void end_exited_run(struct container *c)
 {
-    bool is_crash = lifecycle_is_crash(&c->lifecycle, exit_status, c->engine->version.is_podman, clock_mono_ms());
+    int exit_status = c->state.exit_status;
+    bool is_podman = c->engine->version.is_podman;
+    bool is_crash = lifecycle_is_crash(&c->lifecycle, exit_status, is_podman, clock_mono_ms());
+    if (!is_podman && !is_crash) /* Podman does not report a stop. */
+        is_crash = lifecycle_has_quit_early(&c->lifecycle, &c->state, (double)clock_wall_us() / 1e6);
     if (c->is_unseen && is_crash)
         put(c, (struct lifecycle_verdict){.health = CHECK_CRITICAL, .is_starting = true});
     if (c->is_put && is_crash) {
@@ -205,7 +209,8 @@ static void arm_timer(struct container *c)
 static void refresh(struct container *c)
 {
     lifecycle_advance(&c->lifecycle, clock_mono_ms());
-    put(c, lifecycle_verdict(&c->lifecycle));
+    if (c->lifecycle.is_inspected) /* Otherwise it does not run, and its translation only serves to report a crash. */
+        put(c, lifecycle_verdict(&c->lifecycle));
     arm_timer(c);
 }
 
@@ -283,13 +288,25 @@ static bool apply(struct container *c, const struct inspection *i)
     }
     if (c->is_unseen && i->may_have_crashed)
         translate(c, i);
+    if (c->is_unseen && c->state.is_waiting) { /* No event tells of a failed start, but each listing inspects it. */
+        settle(c);
+        return true;
+    }
     if (c->state.is_removing && !c->state.is_auto_removed)
         end_run(c);
     else
-        end_exited_run(c, c->state.exit_status);
+        end_exited_run(c);
     c->is_unseen = false;
     settle(c);
     return c->state.is_restarting; /* A container that keeps crashing then reports its labels only once. */
+}
+
+/* Uses an inspection that an exit has overtaken, because the engine removes the container before the next one. */
+static void apply_overtaken(struct container *c, const struct inspection *i)
+{
+    c->state.is_running = false;
+    translate(c, i);
+    end_exited_run(c);
 }
 
 /* The instance stays as it is. One failure is normal: Podman responds with status 500 while it removes a container. */
@@ -323,6 +340,8 @@ static void on_inspected(struct inspection *i, int rc, const char *reason)
         retry_inspection(c, reason);
     else if (!c->has_exited && c->engine->state == ENGINE_UP)
         is_wanted = apply(c, i);
+    else if (c->has_exited && c->is_unseen && i->may_have_crashed && api_read_state(i->container).is_auto_removed)
+        apply_overtaken(c, i);
     inspection_fini(i);
 
     if (!is_wanted && !c->is_stale) {
@@ -393,7 +412,7 @@ void container_handle_event(struct container *c, const struct api_event *event)
         arm_timer(c);
         return;
     }
-    if (event->action == API_STARTED) {
+    if (event->action == API_CREATED || event->action == API_STARTED) {
         bool is_replayed = clock_mono_ms() - time_of(event) > EVENT_DELAY_MAX_MS;
         c->is_unseen = !c->is_put && !is_replayed;
     } else if (event->action == API_SIGNALED) {
@@ -402,8 +421,9 @@ void container_handle_event(struct container *c, const struct api_event *event)
     } else if (event->action == API_EXITED && lifecycle_is_current(&c->lifecycle, event->time_s)) {
         /* A killed container is drained already. Only an inspection tells `docker kill` from `docker rm --force`. */
         bool may_be_removal = lifecycle_was_killed(&c->lifecycle) && !c->state.is_auto_removed;
+        c->state.exit_status = event->exit_status;
         if (!may_be_removal)
-            end_exited_run(c, event->exit_status);
+            end_exited_run(c);
         c->has_exited = true;
     }
     c->summary_hash = 0;

@@ -46,13 +46,13 @@ struct container {
     bool has_exited;   /* It has exited since then, so the result must be discarded. */
     bool is_settled;   /* It has been put, rejected, or has failed to be inspected. */
     bool is_put;       /* The inventory has its instance. */
-    bool is_unseen;    /* A run has just started, has got no signal, and has not been put yet. */
+    bool is_unseen;    /* It has just been created or started, has got no signal, and has not been put yet. */
     uint32_t retry_ms; /* the delay after the last failed inspection, or 0 */
     uint64_t inspect_at_ms, inspected_ms;
     json_t *inherited;      /* labels_of_image, once it is known */
     uint64_t problems_hash; /* of the messages that were logged last */
 
-    struct api_state state; /* at the last inspection */
+    struct api_state state; /* at the last inspection, but with the status of a later exit */
     struct translation translation;
     struct container_lifecycle lifecycle;
     struct port_probe probe;

@@ -55,7 +55,8 @@ static void on_event(void *arg, struct engine_link *engine, const struct api_eve
     struct container_source *all = arg;
     bool is_known;
     struct container *c = claim(all, engine, event->id, &is_known);
-    if (!is_known && (event->action == API_STARTED || event->action == API_SIGNALED))
+    bool may_run = event->action == API_CREATED || event->action == API_STARTED || event->action == API_SIGNALED;
+    if (!is_known && may_run)
         c = container_add(&all->table, engine, event->id);
     if (c != NULL)
         container_handle_event(c, event);

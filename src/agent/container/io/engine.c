@@ -32,7 +32,7 @@
 #define EVENTS_FILTER                                                                                                  \
     "%7B%22type%22:%5B%22container%22,%22network%22%5D,%22event%22:%5B%22start%22,%22kill%22,%22die%22,%22died%22,"    \
     "%22destroy%22,%22remove%22,%22pause%22,%22unpause%22,%22rename%22,%22health_status%22,%22connect%22,"             \
-    "%22disconnect%22%5D%7D"
+    "%22disconnect%22,%22create%22%5D%7D"
 #define NOT_HEALTHY_FILTER "%7B%22health%22:%5B%22starting%22,%22unhealthy%22%5D%7D"
 
 static void schedule(struct engine_link *engine, uint32_t delay_ms)

@@ -244,6 +244,38 @@ def test_good_deployments_raise_no_alert(host):
     assert host.rows("EVENTS") == []
 
 
+def test_programs_that_never_run_properly_page(host):
+    deployments = {"web-missing": ("", "/missing"), "web-quits": ("--restart always", "sh -c 'exit 0'")}
+    deployments.update({f"web-removed{number}": ("--rm", "sh -c 'exit 1'") for number in range(10)})
+    host.wait_served(host.start_container("web1"))
+    if host.engine != "docker":
+        del deployments["web-missing"], deployments["web-quits"]
+    for service, (options, command) in deployments.items():
+        host.shell(f"{host.engine} run -d --cgroup-parent={host.cgroup} -l rollcall.service={service} --expose 80 "
+                   f"{options} {IMAGE} {command}", check=False)
+
+    def down():
+        return {alert["service"] for alert in host.rows("ALERTS") if alert["event"] == "service_down"}
+
+    with contextlib.suppress(AssertionError):
+        wait_until(lambda: down() == set(deployments), 30)
+    assert down() == set(deployments), host.agent_log()
+
+
+def test_restarting_an_unhealthy_container_ends_with_a_recovery(host):
+    def events():
+        return [event["event"] for event in host.rows("EVENTS", "web") if event["id"] is None]
+
+    host.start_container("web1", f"{WEB} {HEALTHCHECK}")
+    host.run_healthcheck("web1")
+    wait_until(lambda: events() == ["service_down"])
+    host.cli("restart -t 0 web1")
+    host.cli("exec web1 touch /well")
+    host.run_healthcheck("web1")
+    wait_until(lambda: len(events()) > 1)
+    assert events() == ["service_down", "service_up"]
+
+
 @pytest.mark.seconds(180)
 def test_bad_deployments_each_page(host):
     deployments = {
