@@ -12,7 +12,6 @@
 #include "model/spec/spec.h"
 
 #define AGENT_SUFFIX_LEN 8
-#define SOURCE_CONTAINER "container " /* starts the origin of a container */
 
 struct manifest_report {
     struct check_report stated; /* Its status is CHECK_NONE if there is nothing to report. It names no check. */

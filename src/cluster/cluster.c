@@ -346,6 +346,7 @@ static bool next_node(const struct cluster *c, bool (*is_wanted)(const struct no
             .is_self = node_is_self(n),
             .is_forgotten = n->is_forgotten,
             .n_instances = n->n_instances,
+            .absent_ms = n->address != NULL ? c->ctx.now_ms - n->dead_ms : UINT64_MAX,
         };
         return true;
     }

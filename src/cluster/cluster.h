@@ -150,6 +150,7 @@ struct cluster_node {
     bool is_live, is_leader, is_self;
     bool is_forgotten;    /* See cluster_forget. */
     uint64_t n_instances; /* Number of instances that the node owns. */
+    uint64_t absent_ms;   /* Since its session ended, or UINT64_MAX if this process has never seen one. */
 };
 
 /* What the shared store has done since startup. */

@@ -14,10 +14,12 @@ static void write_table(const struct reply *alerts, struct buf *out)
     static const char *const headers[] = {"SEVERITY", "ALERT", "SERVICE", "SUBJECT", "AGE", "NOTE", "REASON", NULL};
     struct screen_table t;
     char age[DURATION_TEXT_MAX];
+    bool has_gone = false;
     screen_table_begin(&t, headers, false);
     for (size_t i = 0; i < alerts->n; i++) {
         const struct reply *alert = &alerts->items[i];
         const char *note = reply_field_is_true(alert, "gone") ? "gone" : "-";
+        has_gone |= reply_field_is_true(alert, "gone");
         screen_cell(&t, reply_field_text(alert, "severity", "?"));
         screen_cell(&t, reply_field_text(alert, "event", "?"));
         screen_cell(&t, reply_field_text(alert, "service", "-"));
@@ -27,6 +29,8 @@ static void write_table(const struct reply *alerts, struct buf *out)
         screen_cell(&t, reply_field_text(alert, "reason", ""));
     }
     screen_table_end(&t, out);
+    if (has_gone)
+        buf_puts(out, "\ngone: no longer registered; if it will not return, run `rollcall alerts dismiss SERVICE`\n");
 }
 
 static int list_alerts(struct cli *cli, const char *service)
@@ -54,10 +58,12 @@ static int dismiss_alerts(struct cli *cli, const char *service, const char *inst
         return status;
     if (cli->is_json)
         printf("{\"dismissed\":%s}\n", r.number != 0 ? "true" : "false");
-    else
-        puts(r.number != 0 ? "dismissed" : "no matching instance is gone and has an alert");
+    else if (r.number != 0)
+        puts("dismissed");
+    if (r.number == 0)
+        status = cli_fail(CLI_REFUSED, "no matching instance is gone and has an alert; see `rollcall alerts`");
     reply_fini(&r);
-    return CLI_OK;
+    return status;
 }
 
 int cli_cmd_alerts(struct cli *cli, struct args *a)
@@ -68,6 +74,8 @@ int cli_cmd_alerts(struct cli *cli, struct args *a)
     bool is_dismissal = a->n_operands > 0 && strcmp(a->operands[0], "dismiss") == 0;
     if (!is_dismissal && a->n_operands > 1)
         return cli_usage(cli, "expected a service, or dismiss");
+    if (is_dismissal && a->n_operands == 1)
+        return cli_usage(cli, "expected the service whose alerts to dismiss, or '*' for all");
     int at = is_dismissal ? 1 : 0;
     const char *service = "*";
     if (a->n_operands > at) {

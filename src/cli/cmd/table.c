@@ -183,7 +183,7 @@ const struct cli_command cli_commands[] = {
     {
         .heading = "manage alerts",
         .name = "alerts",
-        .usage = "[SERVICE] | dismiss [SERVICE [ID|ADDRESS]]",
+        .usage = "[SERVICE] | dismiss SERVICE [ID|ADDRESS]",
         .summary = "list the active alerts, or dismiss those of instances that are gone",
         .details = "SERVICE may be a pattern such as 'db-*'. A dismissal applies on all nodes. It also ends the alert\n"
                    "of a service that is down only because these instances are gone.\n",

@@ -16,6 +16,7 @@
 #define SUBJECT_MAX       256
 #define PROBE_TIMEOUT_MS  2000
 #define PROBE_INTERVAL_MS 10000
+#define RESTART_MS        10000 /* A node may be away for this long without an alert. */
 #define MEMBER_POLL_MS    15000 /* Within this time, the status of every etcd member has been polled again. */
 
 /* Writes a key that sorts nodes in election order: the leader first, then by name. */
@@ -189,8 +190,11 @@ static void check_node(struct local_node *n, const struct cluster_node *node)
     snprintf(subject, sizeof(subject), "node %s", node->name);
     struct condition condition = {.subject = subject, .severity = SEVERITY_WARNING, .is_cluster_wide = true};
     condition.is_removed = !node->is_live && node->is_forgotten;
-    if (!node->is_live && !node->is_forgotten)
+    if (!node->is_live && !node->is_forgotten) {
+        if (node->absent_ms < RESTART_MS)
+            return;
         condition.reason = "the node left the cluster or its etcd session expired";
+    }
     alerting_report(n->late.alerting, &condition);
 }
 

@@ -73,12 +73,13 @@ struct alert {
     uint64_t notified, due;
     /* Bitmasks of notifiers: those whose in-flight message includes the alert, and those where it shows as active. */
     uint64_t sent, sent_active;
-    uint64_t matched;      /* bitmask of the notifiers whose filters match the alert */
-    uint64_t excluded;     /* see struct condition */
-    bool is_recalled;      /* the restored history has an event of its subject */
-    bool is_silenced;      /* a silence covers the alert */
-    uint64_t service_hash; /* hash of the service name, or 0 for an alert about the server */
-    char key[];            /* normalised "service/id", "service/" or "/component" */
+    uint64_t matched;          /* bitmask of the notifiers whose filters match the alert */
+    uint64_t excluded;         /* see struct condition */
+    bool has_removed_instance; /* For a service that is down: a check's `remove=` has taken a failed instance. */
+    bool is_recalled;          /* the restored history has an event of its subject */
+    bool is_silenced;          /* a silence covers the alert */
+    uint64_t service_hash;     /* hash of the service name, or 0 for an alert about the server */
+    char key[];                /* normalised "service/id", "service/" or "/component" */
 };
 
 struct alert_table {

@@ -330,11 +330,17 @@ static struct service_facts gather_facts(const struct alert_table *table, const 
 }
 
 /* Returns the kind of event that describes the service now, and times a pending verdict. */
-static enum alert_kind reach_verdict(struct alert_tracker *tracker, const struct occasion *o, bool was_down)
+static enum alert_kind reach_verdict(struct alert_tracker *tracker, const struct occasion *o, struct alert *alert)
 {
+    bool was_down = is_raised(alert);
     struct allowance *pending = allowance_of_service(&tracker->allowances, o->name, ALLOWANCE_VERDICT);
     struct service_facts facts = gather_facts(&tracker->alerts, o, was_down);
     facts.has_abandoned_start |= pending != NULL;
+    if (alert != NULL) {
+        bool is_lasting = was_down && facts.n_served == 0 && !o->is_verdict_overdue;
+        alert->has_removed_instance = is_lasting && (alert->has_removed_instance || o->is_removed_by_check);
+        facts.has_failure |= alert->has_removed_instance;
+    }
     enum service_verdict verdict = service_verdict(facts);
     if (verdict != VERDICT_PENDING)
         allowance_end(&tracker->allowances, pending);
@@ -358,7 +364,7 @@ void judge_service(struct alert_tracker *tracker, const struct occasion *o)
     judge_count(tracker, o);
 
     struct alert *alert = alerts_find(&tracker->alerts, o->name, NULL);
-    struct alert_update update = update_for(o, NULL, reach_verdict(tracker, o, is_raised(alert)));
+    struct alert_update update = update_for(o, NULL, reach_verdict(tracker, o, alert));
     if (update.event.kind == ALERT_SERVICE_DOWN)
         update.event.severity = SEVERITY_CRITICAL;
     update.spec = o->spec;
@@ -399,6 +405,7 @@ void alert_tracker_change(struct alert_tracker *tracker, const struct effect *ch
         .is_quiet = change->u.change.is_quiet,
         /* These raise no alert, but `rollcall explain` must still know the service afterwards. */
         .is_automatic_removal = change->u.change.kind == CHANGE_REMOVED || has_expired_in_maintenance,
+        .is_removed_by_check = change->u.change.kind == CHANGE_REMOVED,
     };
     CSTR_COPY(o.name, o.service->name);
     if (change->u.change.instance != NULL) {

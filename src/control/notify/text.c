@@ -11,7 +11,10 @@
 #include "base/clock.h"
 #include "base/duration.h"
 #include "base/minmax.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/text/utf8.h"
+#include "model/spec/attribute.h"
 
 #define LINE_MAX_BYTES 900 /* leaves room for the header within syslog's 1024 bytes (RFC 3164) */
 #define US_PER_MS      1000
@@ -26,7 +29,7 @@ static const struct phrase {
     const char *sentence; /* wording in the message body, after "web: web-1 at 10.0.0.5:8080" */
 } phrases[] = {
     {ALERT_SERVICE_DOWN, "down", "down", "is down: no instance is available"},
-    {ALERT_SHORTAGE, "lacking", "shortages", "is lacking"},
+    {ALERT_SHORTAGE, "missing", "shortages", "is missing"},
     {ALERT_CRITICAL, "critical", "instances critical", "has failed"},
     {ALERT_CRASHED, "crashed", "instances crashed", "has crashed"},
     {ALERT_EXPIRED, "lease expired", "leases expired", "has not renewed its lease"},
@@ -38,6 +41,29 @@ static const struct phrase {
     {ALERT_RESTORED, "recovered", "recovered", "has recovered"},
 };
 #define N_PHRASES ARRAY_LEN(phrases)
+
+static const struct phrase *phrase_of(const struct alert_event *event)
+{
+    static const struct phrase too_few = {ALERT_SHORTAGE, "too low", "shortages", "is too low"};
+    static const struct phrase gone = {ALERT_REMOVED, "removed", "removed", "is gone, and no longer monitored"};
+    if (event->kind == ALERT_REMOVED && event->service == NULL)
+        return &gone;
+    if (event->kind == ALERT_SHORTAGE && strcmp(cstr_or_empty(event->subject), SHORTAGE_OF_INSTANCES) == 0)
+        return &too_few;
+    size_t i = 0;
+    while (phrases[i].kind != event->kind)
+        i++;
+    return &phrases[i];
+}
+
+/* Returns the subject as a reader knows it. For a container, that is "container web1 on app1" and not its ID. */
+static const char *subject_name(const struct alert_event *event)
+{
+    const char *source = event->spec != NULL ? attribute_text(event->spec, ATTRIBUTE_SOURCE) : NULL;
+    if (source != NULL && ascii_has_prefix(attribute_source_origin(source), SOURCE_CONTAINER))
+        return attribute_source_origin(source);
+    return event->subject;
+}
 
 /* ── summary ── */
 
@@ -106,7 +132,7 @@ static void add_phrase(struct line *l, const struct notify_message *m, const str
     const struct alert_event *first = first_of(m, p->kind);
     uint32_t n = m->n_by_kind[p->kind];
     if (n == 1 && first != NULL && first->subject != NULL) {
-        add(l, "%s %s", first->subject, p->one);
+        add(l, "%s %s", subject_name(first), phrase_of(first)->one);
         return;
     }
     if (p->kind == ALERT_DEGRADED && first != NULL) {
@@ -231,23 +257,13 @@ static void put_sanitized(struct buf *out, const char *text)
     }
 }
 
-static const char *sentence_of(const struct alert_event *event)
-{
-    if (event->kind == ALERT_REMOVED && event->service == NULL)
-        return "is gone, and no longer monitored";
-    size_t i = 0;
-    while (phrases[i].kind != event->kind)
-        i++;
-    return phrases[i].sentence;
-}
-
 /* Appends the event's subject, such as "web: web-1 at 10.0.0.5:8080". */
 static void put_subject(struct buf *out, const struct alert_event *event)
 {
     put_sanitized(out, event->service != NULL ? event->service : "registry");
     if (event->subject != NULL) {
         buf_puts(out, ": ");
-        put_sanitized(out, event->subject);
+        put_sanitized(out, subject_name(event));
     }
     const struct instance_spec *spec = event->spec;
     if (spec == NULL)
@@ -262,7 +278,8 @@ static void put_subject(struct buf *out, const struct alert_event *event)
 
 static void put_reason(struct buf *out, const struct alert_event *event)
 {
-    if (event->reason[0] != '\0') {
+    bool repeats_subject = strcmp(event->reason, cstr_or_empty(subject_name(event))) == 0;
+    if (event->reason[0] != '\0' && !repeats_subject) {
         buf_puts(out, ": ");
         put_sanitized(out, event->reason);
     }
@@ -275,7 +292,7 @@ static void put_event(struct buf *out, const struct alert_event *event, uint64_t
     char time[CLOCK_TEXT_MAX], text[DURATION_TEXT_MAX];
     buf_printf(out, "%s  ", clock_format(event->wall_us, CLOCK_SHORT, time));
     put_subject(out, event);
-    buf_printf(out, " %s", sentence_of(event));
+    buf_printf(out, " %s", phrase_of(event)->sentence);
     uint64_t age_ms = 0;
     if (now_us > event->wall_us)
         age_ms = (now_us - event->wall_us) / US_PER_MS;
@@ -354,7 +371,7 @@ void notify_line(const struct notify_message *m, struct buf *out)
         size_t before = out->len;
         buf_puts(out, "; ");
         put_subject(out, &m->events[i]);
-        buf_printf(out, " %s", sentence_of(&m->events[i]));
+        buf_printf(out, " %s", phrase_of(&m->events[i])->sentence);
         put_reason(out, &m->events[i]);
         if (out->len > LINE_MAX_BYTES) {
             out->len = before;

@@ -34,6 +34,7 @@ struct occasion {
     uint64_t revision, wall_us;
     bool is_quiet;             /* Watchers do not see the change, so it stays out of the history. */
     bool is_automatic_removal; /* The instance has left without a deregistration. */
+    bool is_removed_by_check;  /* A check's `remove=` has caused that. */
     bool has_abandoned_start;  /* The instance was stopped before it had become healthy. */
     bool is_count_overdue;     /* ALLOWANCE_COUNT is over. */
     bool is_verdict_overdue;   /* ALLOWANCE_VERDICT is over, or does not apply. */

@@ -124,8 +124,9 @@ const char *attribute_text(const struct instance_spec *d, enum attribute_id id);
 uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 
 /* Starts the SOURCE of an instance that the agent has drained without HOLDER. A later agent ends that drain. */
-#define SOURCE_STOPPING "stopping "
-/* Returns a SOURCE without that prefix, such as "container web1 on app1". The result points into `source`. */
+#define SOURCE_STOPPING  "stopping "
+#define SOURCE_CONTAINER "container " /* starts the origin of a container */
+/* Returns a SOURCE without SOURCE_STOPPING, such as "container web1 on app1". The result points into `source`. */
 const char *attribute_source_origin(const char *source);
 
 /* See INTERNAL_ATTRIBUTES. */

@@ -187,6 +187,7 @@ def test_a_container_that_cannot_start_has_crashed(host):
     host.catch_up()
     web.fail_to_start()
     wait_until(lambda: alerts(host.server, "web") == ["crashed", "service_down"], 20)
+    assert "container web (exit status 127) on " in host.server.cli("alerts").stdout
     assert listed(host.server, "idle") == [] and alerts(host.server, "idle") == []
 
 

@@ -127,7 +127,7 @@ def test_silences_reach_an_old_node_and_a_dismissal_is_refused(mixed):
     wait_until(lambda: mixed["old"].call("SILENCE"))
     new.call("REGISTER", "web", STEADY, 80, "ID", "a")
     new.call("DEREGISTER", "web", "a", "CRASHED")
-    assert "once all nodes run release 1.1" in new.cli("alerts", "dismiss", check=False).stderr
+    assert "once all nodes run release 1.1" in new.cli("alerts", "dismiss", "web", check=False).stderr
     assert_nothing_was_rejected(mixed.values())
 
 

@@ -19,6 +19,7 @@
 #define INSPECTIONS_MAX       8 /* at a time, so that a few locked containers do not delay the others */
 #define RETRY_MIN_MS          500U
 #define RETRY_MAX_MS          30000U
+#define REMARK_SIZE           sizeof(" (exit status 255)")
 #define EVENT_DELAY_MAX_MS    10000
 #define PODMAN_HEALTH_WAIT_MS 300 /* Podman reports a probe before it stores the result. */
 
@@ -111,14 +112,15 @@ static void end_run(struct container *c)
     c->lifecycle = (struct container_lifecycle){0};
 }
 
-static void put(struct container *c, struct lifecycle_verdict verdict)
+/* `remark` follows the container's name in the instance's SOURCE. */
+static void put(struct container *c, struct lifecycle_verdict verdict, const char *remark)
 {
     const struct translation *t = &c->translation;
     /* Without a result, a registration would renew whatever an earlier agent has reported. */
     if (t->spec == NULL || verdict.health == CHECK_NONE)
         return;
-    char origin[sizeof(SOURCE_CONTAINER) + CONTAINER_NAME_MAX];
-    snprintf(origin, sizeof(origin), SOURCE_CONTAINER "%s", c->name);
+    char origin[sizeof(SOURCE_CONTAINER) + CONTAINER_NAME_MAX + REMARK_SIZE];
+    snprintf(origin, sizeof(origin), SOURCE_CONTAINER "%s%s", c->name, remark);
     const struct source_instance instance = {
         .service = t->service,
         .spec = t->spec,
@@ -151,8 +153,11 @@ static void end_exited_run(struct container *c)
     bool is_crash = lifecycle_is_crash(&c->lifecycle, exit_status, is_podman, clock_mono_ms());
     if (!is_podman && !is_crash) /* Podman does not report a stop. */
         is_crash = lifecycle_has_quit_early(&c->lifecycle, &c->state, (double)clock_wall_us() / 1e6);
-    if (c->is_unseen && is_crash)
-        put(c, (struct lifecycle_verdict){.health = CHECK_CRITICAL, .is_starting = true});
+    if (c->is_unseen && is_crash) {
+        char remark[REMARK_SIZE];
+        snprintf(remark, sizeof(remark), " (exit status %u)", (uint8_t)exit_status);
+        put(c, (struct lifecycle_verdict){.health = CHECK_CRITICAL, .is_starting = true}, remark);
+    }
     if (c->is_put && is_crash) {
         log_event(LOG_LEVEL_INFO, "container_crashed", "container", c->name, "status", LOG_NUM(exit_status), NULL);
         source_remove_crashed(c->table->source, c->id);
@@ -210,7 +215,7 @@ static void refresh(struct container *c)
 {
     lifecycle_advance(&c->lifecycle, clock_mono_ms());
     if (c->lifecycle.is_inspected) /* Otherwise it does not run, and its translation only serves to report a crash. */
-        put(c, lifecycle_verdict(&c->lifecycle));
+        put(c, lifecycle_verdict(&c->lifecycle), "");
     arm_timer(c);
 }
 

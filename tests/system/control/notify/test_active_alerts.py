@@ -64,13 +64,17 @@ def test_dismissal_ends_the_alerts_of_instances_that_are_gone_at_all_nodes(clust
     wait_until(lambda: all(active(node) == remaining for node in c))
     assert rollcall(c[1], "alerts", "web").splitlines()[1].split()[:4] == ["critical", "service_down", "web", "-"]
 
+    assert "rollcall alerts dismiss" in rollcall(c[1], "alerts")
+    assert c[1].cli("alerts", "dismiss", check=False).returncode == 2
+
     for words, ended in ((["deregister", "web", "i0"], ["crashed web/i0"]),
                          (["deregister", "web", "10.0.0.2"], ["crashed web/i1"]),
-                         (["alerts", "dismiss"], ["crashed web/i2", "service_down web/"])):
+                         (["alerts", "dismiss", "*"], ["crashed web/i2", "service_down web/"])):
         rollcall(c[1], *words)
         remaining = [alert for alert in remaining if alert not in ended]
         wait_until(lambda: all(active(node) == remaining for node in c), what=f"{words} has ended {ended}")
-    assert rollcall(c[0], "alerts", "dismiss") == "no matching instance is gone and has an alert\n"
+    mistyped = c[0].cli("alerts", "dismiss", "wbe", check=False)
+    assert mistyped.returncode == 1 and "no matching instance is gone and has an alert" in mistyped.stderr
 
     c[1].stop()
     c[1].start()

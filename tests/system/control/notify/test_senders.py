@@ -107,3 +107,16 @@ def test_etcd_outage_reaches_every_notifier(cluster):
     c.etcd.members[0].kill()
     wait_until(lambda: sent(a, "all", "/etcd") == ["degraded /etcd"] == sent(last, "ops", "/etcd"))
     assert sent(last, "all") == []
+
+
+def test_a_restart_of_a_node_sends_nothing(cluster):
+    c = cluster(nodes=0)
+    a, b = c.add_leader("a", config=notifier("ops")), c.add("b")
+    b.stop()
+    a.wait_log("node_left")
+    report(a, "web", "CRITICAL")
+    wait_until(lambda: "critical web/x" in sent(a, "ops"))
+    b.start()
+    report(b, "web", "PASSING")
+    wait_until(lambda: "passing web/x" in sent(a, "ops"))
+    assert sent(a, "ops", "/node") == []

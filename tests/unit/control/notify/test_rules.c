@@ -112,6 +112,17 @@ static void outage_lasts_through_the_gap_of_a_deployment(void **state)
     expect_after(HOUR, "210 ops: service_up web after 210s\n");
 }
 
+static void removal_by_a_check_does_not_end_an_outage(void **state)
+{
+    start("a", "ttl 1d remove=1m");
+    report("a", CHECK_PASSING);
+    report("a", CHECK_CRITICAL);
+    expect_after(HOUR, "0 ops: service_down web critical web/a\n60 ops: removed web/a after 60s\n");
+    notify_add(&f, "web", "b", 0);
+    dns_fixture_remove(&f.dns, "web", "b");
+    expect_after(HOUR, "3600 ops: service_up web after 3600s\n");
+}
+
 static void retries_share_one_allowance(void **state)
 {
     for (int i = 0; i < 5; i++) {
@@ -271,6 +282,7 @@ int main(void)
         TEST(slow_start_is_silent),
         TEST(replacement_that_never_passes_is_an_outage),
         TEST(outage_lasts_through_the_gap_of_a_deployment),
+        TEST(removal_by_a_check_does_not_end_an_outage),
         TEST(retries_share_one_allowance),
         TEST(stop_during_the_start_is_silent),
         TEST(agent_times_the_allowance_of_a_container),

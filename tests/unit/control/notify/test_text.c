@@ -344,6 +344,23 @@ static void alertmanager_alerts_fire_and_resolve(void **state)
         strstr(buf_cstr(&out), "\"startsAt\":\"2026-12-19T03:00:00Z\",\"endsAt\":\"2026-12-19T03:00:00Z\""));
 }
 
+static void summary_names_containers_and_shortages(void **state)
+{
+    const struct spec_input in = {.address = "10.0.0.1", .port = "80", .source = "container shop-web-1 on app1"};
+    struct alert_event event = critical("5464a17a21b3-q7j77c3y", "", 4);
+    assert_int_equal(spec_new(&in, &spec_default_limits, &event.spec, NULL), 0);
+    struct notify_message m = message(&event, 1);
+    assert_summary(&m, "web: container shop-web-1 on app1 critical");
+    spec_unref(event.spec);
+
+    event = critical(SHORTAGE_OF_INSTANCES, "", 4);
+    event.kind = ALERT_SHORTAGE;
+    m = message(&event, 1);
+    assert_summary(&m, "web: instance count too low");
+    event.subject = SHORTAGE_OF_TAG "primary";
+    assert_summary(&m, "web: tag primary missing");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -361,6 +378,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(chat_mentions_are_escaped, setup, teardown),
         cmocka_unit_test_setup_teardown(chat_messages_are_shortened, setup, teardown),
         cmocka_unit_test_setup_teardown(alertmanager_alerts_fire_and_resolve, setup, teardown),
+        cmocka_unit_test(summary_names_containers_and_shortages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
