@@ -191,6 +191,7 @@ Only those in service files will move to the cluster. Save the others with rollc
 }
 
 install_invitation() {
+    choose_routable_only
     save_identity
     install_versioned_credentials
 }

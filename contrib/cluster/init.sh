@@ -91,6 +91,7 @@ switch_to_node() {
 }
 
 create_credentials() {
+    systemctl -q is-active rollcall-agent || choose_routable_only # init keeps what the standalone server has.
     save_identity
     [ -e "$ca_key" ] || create_ca "$ca_key"
     [ ! -e "$state/node.pem" ] || return 0

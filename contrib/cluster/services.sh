@@ -211,7 +211,15 @@ tls_ca = $state/ca.pem
 token_file = $state/$token.token
 END
     ! runs_node || directory=$(setting registry services_dir)
-    [ -z "$directory" ] || printf '\n[agent]\nservices = %s\n' "$directory"
+    [ -n "$directory" ] || [ -e "$state/routable-only" ] || return 0
+    printf '\n[agent]\n'
+    [ -z "$directory" ] || echo "services = $directory"
+    [ ! -e "$state/routable-only" ] || echo 'routable_only = yes'
+}
+
+# Every host has the same bridge addresses. A host that is a member already keeps registering them.
+choose_routable_only() {
+    has_identity || put "$state/routable-only" 644 <<<yes
 }
 
 apply_clients() {

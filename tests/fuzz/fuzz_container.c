@@ -25,6 +25,7 @@ static void on_object(void *arg, json_t *object)
     (void)api_read_event(object, &event);
     (void)api_read_state(object);
     (void)api_network_owner(object);
+    (void)api_network_is_routable(object);
     must(api_summary_hash(object) != 0);
 
     const struct translation_input in = {

@@ -231,3 +231,14 @@ const char *api_network_owner(const json_t *container)
     const char *id = after(object_text(json_object_get(container, "HostConfig"), "NetworkMode"), "container:");
     return id != NULL && api_id_is_valid(id) ? id : NULL;
 }
+
+bool api_network_is_routable(const json_t *network)
+{
+    if (strcmp(object_text(network, "Driver"), "bridge") != 0)
+        return true;
+    if (json_is_true(json_object_get(network, "Internal")))
+        return false;
+    const json_t *options = json_object_get(network, "Options");
+    return strcmp(object_text(options, "com.docker.network.bridge.enable_ip_masquerade"), "false") == 0 ||
+           strcmp(object_text(options, "com.docker.network.bridge.gateway_mode_ipv4"), "routed") == 0;
+}

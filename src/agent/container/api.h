@@ -71,5 +71,7 @@ struct api_state api_read_state(const json_t *container);
 bool api_summary_contradicts(const json_t *summary, const struct api_state *state);
 /* Returns the ID of the container whose network namespace this one has joined, or NULL. */
 const char *api_network_owner(const json_t *container);
+/* Reads GET /networks/ID. Returns false for a masqueraded or internal bridge, whose addresses every host uses. */
+bool api_network_is_routable(const json_t *network);
 
 #endif

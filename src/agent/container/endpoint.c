@@ -206,6 +206,13 @@ enum network_penalty {
     NETWORK_WITHOUT_AGENT = 4,
 };
 
+/* Returns true if the network's addresses are registered only on request. */
+static bool is_unroutable(const json_t *owner, const char *name, const struct agent_location *agent)
+{
+    const json_t *network = json_object_get(object_child(owner, "NetworkSettings", "Networks"), name);
+    return json_is_false(json_object_get(agent->routable, object_text(network, "NetworkID")));
+}
+
 static unsigned network_rank(const json_t *owner, const char *name, const struct agent_location *agent)
 {
     unsigned rank = 0;
@@ -250,6 +257,27 @@ static void use_network(const json_t *owner, const char *name, struct endpoint *
         snprintf(ep->address, sizeof(ep->address), "%s,%s", v4, v6);
     else
         CSTR_COPY(ep->address, ep->probe_address);
+}
+
+/* Replaces an address that other hosts cannot use by one on another network, or else by "". */
+static void use_routable_network(const json_t *owner, const struct agent_location *agent, struct endpoint *ep,
+                                 struct buf *warnings)
+{
+    const char *name;
+    const json_t *network;
+    json_object_foreach (object_child(owner, "NetworkSettings", "Networks"), name, network) {
+        if (has_address(network) && !is_unroutable(owner, name, agent) && strcmp(name, "ingress") != 0) {
+            struct endpoint other; /* Probes stay on the bridge, because a host cannot reach its own macvlan. */
+            use_network(owner, name, &other);
+            strcpy(ep->address, other.address);
+            return;
+        }
+    }
+    buf_printf(warnings,
+               "the container is not registered, because on other hosts its bridge address %s may lead to another "
+               "container; publish its port on more than loopback, or set rollcall.address=container\n",
+               ep->probe_address);
+    ep->address[0] = '\0';
 }
 
 static int reject_network(const json_t *owner, const char *wanted, struct err *e)
@@ -371,9 +399,14 @@ static int choose_on_own_network(const json_t *owner, const struct labels *l, co
         return err_set(e, ERR_BADARG,
                        "the container has neither an address nor a port that other hosts can reach; "
                        "connect it to a network, or publish its port on more than loopback");
+    bool is_requested = l->address != NULL || l->network != NULL;
+    if (!is_requested && is_unroutable(owner, network, agent)) {
+        use_routable_network(owner, agent, ep, warnings);
+        return 0;
+    }
     if (!is_only_on_loopback(owner, ep->inner))
         return 0;
-    bool is_intended = l->address != NULL || l->network != NULL || agent->is_host_unknown;
+    bool is_intended = is_requested || agent->is_host_unknown;
     if (has_explicit_address(l) && strcmp(l->address, ep->probe_address) != 0)
         buf_printf(warnings,
                    "port %u is published only on loopback, so rollcall.address is registered with the container's own "

@@ -10,10 +10,11 @@ struct agent_location {
     bool is_host_unknown;     /* `host_address` is that of the agent's container, and not the host's. */
     bool is_address_chosen;   /* `host_address` is the agent's choice, and not the operator's. */
     json_t *networks;         /* NetworkSettings.Networks of the agent's container, or NULL */
+    json_t *routable;         /* With --routable-only, api_network_is_routable by network ID; otherwise NULL. */
 };
 
 struct endpoint {
-    char address[ADDRESS_TEXT_MAX];  /* may be SOURCE_HOST_ADDRESS */
+    char address[ADDRESS_TEXT_MAX];  /* may be SOURCE_HOST_ADDRESS, or "" if nothing is to be registered */
     struct container_port inner;     /* the main port inside the container */
     uint16_t port;                   /* the main port at `address` */
     uint16_t ports[LABELS_LIST_MAX]; /* each of labels.ports at `address`, or 0 if it cannot be reached there */

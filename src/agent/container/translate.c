@@ -124,7 +124,7 @@ static int translate_labels(const struct translation_input *in, struct labels *l
 {
     struct endpoint ep;
     int rc = endpoint_choose(in->container, in->owner, l, &in->agent, &ep, warnings, e);
-    if (rc != 0)
+    if (rc != 0 || ep.address[0] == '\0')
         return rc;
     const char *checks[LABELS_LIST_MAX];
     rc = confine_checks(in, l, &ep, checks, e);

@@ -138,6 +138,7 @@ static int start_sources(struct agent *a, struct err *e)
                                                .n_engines = a->options.n_engines,
                                                .compose = a->options.compose,
                                                .image_labels = a->options.image_labels,
+                                               .routable_only = a->options.routable_only,
                                                .has_address = a->options.address != NULL,
                                                .is_dry_run = a->options.is_dry_run};
     return containers_start(a->loop, a->inventory, &engines, &a->containers, e);

@@ -18,11 +18,21 @@ static const struct option file_rows[] = {
     {"agent", "engine", &option_texts, AT(engines), .count_offset = AT(n_engines), .max = PATH_BYTES},
     {"agent", "compose", &option_yesno, .offset = AT(compose)},
     {"agent", "image_labels", &option_yesno, .offset = AT(image_labels)},
+    {"agent", "routable_only", &option_yesno, .offset = AT(routable_only)},
     {"agent", "script_user", &option_text, .offset = AT(script_user), .max = LOGIN_NAME_MAX},
 };
 static const struct config_section section = {"agent", OPTIONS(file_rows), .size = sizeof(struct agent_options)};
 
-enum { OPT_SERVICES = 1, OPT_ADDRESS, OPT_ENGINE, OPT_COMPOSE, OPT_IMAGE_LABELS, OPT_SCRIPT_USER, OPT_DRY_RUN };
+enum {
+    OPT_SERVICES = 1,
+    OPT_ADDRESS,
+    OPT_ENGINE,
+    OPT_COMPOSE,
+    OPT_IMAGE_LABELS,
+    OPT_ROUTABLE,
+    OPT_SCRIPT_USER,
+    OPT_DRY_RUN
+};
 
 static const struct arg_row flag_rows[] = {
     {OPT_SERVICES, 0, "services", "DIR", "directory of service files (default: " SERVICES_DEFAULT ")"},
@@ -30,6 +40,7 @@ static const struct arg_row flag_rows[] = {
     {OPT_ENGINE, 0, "engine", "SOCKET|none", "socket of a container engine; repeatable (default: Docker and Podman)"},
     {OPT_COMPOSE, 0, "compose", NULL, "register every Compose service under its name"},
     {OPT_IMAGE_LABELS, 0, "image-labels", NULL, "accept labels that a container inherits from its image"},
+    {OPT_ROUTABLE, 0, "routable-only", NULL, "register a container's bridge address only if a label asks for it"},
     {OPT_SCRIPT_USER, 0, "script-user", "USER", "user who runs script checks (default: nobody)"},
     {OPT_DRY_RUN, 0, "dry-run", NULL, "print what would be registered, and exit"},
     {0},
@@ -68,6 +79,9 @@ static int parse_flags(struct cli *cli, struct args *a, struct agent_options *fl
         case OPT_IMAGE_LABELS:
             flags->image_labels = true;
             break;
+        case OPT_ROUTABLE:
+            flags->routable_only = true;
+            break;
         case OPT_SCRIPT_USER:
             flags->script_user = a->value;
             break;
@@ -92,6 +106,7 @@ static void apply_flags(struct agent_options *o, const struct agent_options *fla
     }
     o->compose |= flags->compose;
     o->image_labels |= flags->image_labels;
+    o->routable_only |= flags->routable_only;
     o->is_dry_run = flags->is_dry_run;
 }
 

@@ -10,7 +10,7 @@ struct agent_options { /* The strings point into argv or belong to the struct cl
     char *engines[CONFIG_LIST_MAX]; /* paths of sockets; none selects the usual ones */
     size_t n_engines;
     char *script_user; /* NULL for the default */
-    bool compose, image_labels;
+    bool compose, image_labels, routable_only;
     bool has_named_services; /* `services` is not the default. */
     bool has_no_engine, is_dry_run;
 };

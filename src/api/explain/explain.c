@@ -9,6 +9,7 @@
 
 #include "base/duration.h"
 #include "base/minmax.h"
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/nearest.h"
 #include "model/registry/cluster/host.h"
@@ -278,7 +279,7 @@ static void write_instances(struct explanation *x)
 
 /* ── sentences ── */
 
-/* Appends a formatted sentence to the open array "explanation". */
+/* Appends a formatted sentence to the open array. */
 PRINTF_LIKE(2, 3) static void add_sentence(struct explanation *x, const char *fmt, ...)
 {
     char text[TEXT_MAX];
@@ -532,8 +533,45 @@ static const struct service *find_service(const struct explanation *x, const cha
     return readable_service(x->rq, x->match.owner);
 }
 
-/* Writes the member "warnings". It has one entry if the name has address records of instances whose ports differ, and
- * is otherwise empty. */
+/* Returns the name of the host on which an instance runs as a container, or NULL. */
+static const char *container_host(const struct instance *i)
+{
+    const char *source = attribute_text(i->spec, ATTRIBUTE_SOURCE);
+    if (source == NULL || !ascii_has_prefix(attribute_source_origin(source), SOURCE_CONTAINER))
+        return NULL;
+    return strrchr(source, ' ') + 1;
+}
+
+/* Warns if the instance is a container, and one on another host has the same IPv4 address. Returns whether it has. */
+static bool warn_of_collision(struct explanation *x, const struct instance *i)
+{
+    const char *host = container_host(i);
+    if (host == NULL || !i->spec->has_v4)
+        return false;
+    const uint8_t *v4 = i->spec->v4;
+    char reverse[sizeof("255.255.255.255.in-addr.arpa")];
+    snprintf(reverse, sizeof(reverse), "%u.%u.%u.%u.in-addr.arpa", v4[3], v4[2], v4[1], v4[0]);
+    struct dns_name name;
+    struct publish_lookup found;
+    if (dns_name_parse(reverse, &name, NULL) != 0 || publish_lookup(x->rq->publisher, &name, &found) != 0)
+        return false;
+    hide_unreadable(x->rq->client, &found);
+    for (size_t k = 0; k < found.n_at_address; k++) {
+        const struct instance *other = found.at_address[k];
+        const char *other_host = container_host(other);
+        if (other_host == NULL || strcmp(other_host, host) == 0)
+            continue;
+        add_sentence(x,
+                     "Containers of %s on %s and of %s on %s both have the address %u.%u.%u.%u, so clients may reach "
+                     "the wrong one. Publish their ports.",
+                     i->service->name, host, other->service->name, other_host, v4[0], v4[1], v4[2], v4[3]);
+        return true;
+    }
+    return false;
+}
+
+/* Writes the member "warnings": one if the name has address records of instances whose ports differ, and one for the
+ * first collision of addresses. */
 static void write_warnings(struct explanation *x, const struct dns_name *name)
 {
     bool is_srv_only = name->wire[0] > 0 && name->wire[1] == '_';
@@ -546,6 +584,12 @@ static void write_warnings(struct explanation *x, const struct dns_name *name)
         char warning[PORT_SET_TEXT_MAX];
         if (port_set_warning(&ports, x->match.service->name, warning))
             writer_text(x->w, NULL, warning);
+    }
+    struct publish_lookup rest = x->match;
+    for (unsigned n = 0; n < ROWS_MAX; n++) {
+        const struct instance *i = publish_lookup_next(&rest);
+        if (i == NULL || warn_of_collision(x, i))
+            break;
     }
     writer_close_array(x->w);
 }

@@ -128,6 +128,7 @@ uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 #define SOURCE_CONTAINER "container " /* starts the origin of a container */
 /* Returns a SOURCE without SOURCE_STOPPING, such as "container web1 on app1". The result points into `source`. */
 const char *attribute_source_origin(const char *source);
+#define SOURCE_CONTAINER "container " /* The agent's origin of a container is "container NAME on HOST". */
 
 /* See INTERNAL_ATTRIBUTES. */
 bool spec_has_keeper(const struct instance_spec *d);

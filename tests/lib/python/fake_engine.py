@@ -214,6 +214,7 @@ class FakeEngine:
     """Attributes that a test may set:
 
         loses_events   while true, events are dropped
+        network        the description of every network
         before_reply   a function that receives each path between the building and the sending of its response
 
     `requests` counts the requests by path, without version, ID and query."""
@@ -224,6 +225,7 @@ class FakeEngine:
         self.history, self.requests = collections.deque(maxlen=EVENTS_KEPT), collections.Counter()
         self.loses_events, self.before_reply, self.server = False, lambda path: None, None
         self._network, self._n_addresses = random.randrange(16, 250), 0
+        self.network = {"Driver": "bridge", "Options": {}}
         self.flavor, self.is_podman = flavor, flavor == "podman"
         text = Path(__file__).with_name(f"fake_engine_{flavor.split('-')[0]}.json").read_text()
         self._recorded = {key: json.dumps(value) for key, value in json.loads(text).items()}
@@ -328,6 +330,8 @@ class FakeEngine:
             return self._version()
         if path == "/containers/json":
             return self._list(query)
+        if path.startswith("/networks/"):
+            return self.network
         for container in list(self.containers.values()):
             if path == f"/containers/{container.id}/json":
                 container.n_inspections += 1

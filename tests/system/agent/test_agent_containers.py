@@ -561,6 +561,24 @@ def test_shared_network_namespaces(host, loses_events):
     host.agent.wait_log("whose network it has joined")
 
 
+@every_flavor
+def test_a_bridge_address_needs_a_request(host):
+    hidden = host.engine.run("hidden", WEB)
+    requested = host.engine.run("requested", {**WEB, "rollcall.address": "container"})
+    published = host.engine.run("published", WEB, published=("0.0.0.0", 8080))
+    host.start_agent("--routable-only")
+    host.agent.wait_log(f"its bridge address {hidden.address} may lead to another container")
+    wait_until(lambda: host.served() == [(HOST, published.published[1]), (requested.address, requested.port)])
+
+
+@pytest.mark.parametrize("network", [
+    {"Driver": "ipvlan"}, {"Options": {"com.docker.network.bridge.gateway_mode_ipv4": "routed"}}])
+def test_a_routable_address_needs_no_request(host, network):
+    host.engine.network.update(network)
+    host.start_agent("--routable-only")
+    host.wait_served(host.engine.run("web", WEB))
+
+
 def test_agent_in_a_container_registers_container_addresses(host):
     web = host.engine.run("web", WEB, published=("0.0.0.0", 8080))
     host.engine.run("agent", {}, address="127.0.0.1")  # an address of the agent's own interfaces

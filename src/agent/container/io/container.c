@@ -248,7 +248,8 @@ static void translate(struct container *c, const struct inspection *i)
         .agent = {.host_address = source_host_address(t->source),
                   .is_host_unknown = t->own_networks != NULL && !t->options.has_address,
                   .is_address_chosen = !t->options.has_address,
-                  .networks = t->own_networks},
+                  .networks = t->own_networks,
+                  .routable = i->routable},
     };
     struct buf warnings = {0};
     struct err e;
@@ -270,6 +271,7 @@ static void apply_running(struct container *c, const struct inspection *i)
     const struct translation *t = &c->translation;
     if (t->spec == NULL) {
         end_run(c);
+        c->is_unseen = false;
         settle(c);
         return;
     }
@@ -363,11 +365,14 @@ static void start_inspection(struct container *c)
     struct container_table *t = c->table;
     c->is_stale = false;
     c->has_exited = false;
+    if (t->options.routable_only && t->routable == NULL)
+        t->routable = xcheck(json_object());
     c->inspection = (struct inspection){
         .engine = c->engine,
         .uses_compose = t->options.compose,
         .needs_image = !t->options.image_labels && c->inherited == NULL,
         .may_have_crashed = c->is_unseen,
+        .routable = json_incref(t->routable),
         .done = on_inspected,
     };
     inspection_start(&c->inspection, c->id);

@@ -14,10 +14,11 @@ struct container_source;
 struct containers_options {
     const char *const *engines; /* paths of sockets; with none, the usual sockets are used whenever they exist */
     size_t n_engines;
-    bool compose;      /* Registers Compose services that have no label. */
-    bool image_labels; /* Accepts the labels that a container inherits from its image. */
-    bool has_address;  /* The host's address is configured, so it is valid even if the agent runs in a container. */
-    bool is_dry_run;   /* An engine that fails is an error instead of a warning. */
+    bool compose;       /* Registers Compose services that have no label. */
+    bool image_labels;  /* Accepts the labels that a container inherits from its image. */
+    bool routable_only; /* Registers an address on a masqueraded bridge only if a label asks for it. */
+    bool has_address;   /* The host's address is configured, so it is valid even if the agent runs in a container. */
+    bool is_dry_run;    /* An engine that fails is an error instead of a warning. */
 };
 
 /* Adds a source to the inventory, which must outlive it. Copies the options. Returns 0 or ERR_BADARG. */

@@ -1,12 +1,16 @@
 /* Each response decides which request, if any, comes next. */
 #include "agent/container/io/inspection.h"
 
-#include "agent/container/labels.h"
+#include <string.h>
 
-#define HTTP_OK        200
-#define HTTP_NOT_FOUND 404
-#define TIMEOUT_MS     10000
-#define OWNERS_MAX     4 /* The owner of a network namespace may itself have joined another container's. */
+#include "agent/container/labels.h"
+#include "base/xalloc.h"
+
+#define HTTP_OK          200
+#define HTTP_NOT_FOUND   404
+#define TIMEOUT_MS       10000
+#define NETWORK_ID_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-" /* Podman uses names. */
+#define OWNERS_MAX       4 /* The owner of a network namespace may itself have joined another container's. */
 
 static void on_done(void *arg, long status, const char *reason);
 
@@ -19,11 +23,30 @@ static void on_object(void *arg, json_t *object)
 
 static void fetch(struct inspection *i, const char *id)
 {
-    char path[sizeof("/containers//json") + API_ID_SIZE];
-    snprintf(path, sizeof(path), "/%s/%s/json", i->subject == INSPECT_IMAGE ? "images" : "containers", id);
+    char path[ENGINE_PATH_MAX / 2];
+    if (i->subject == INSPECT_NETWORK)
+        snprintf(path, sizeof(path), "/networks/%s", id);
+    else
+        snprintf(path, sizeof(path), "/%s/%s/json", i->subject == INSPECT_IMAGE ? "images" : "containers", id);
     const struct engine_request_options o = {
         .path = path, .timeout_ms = TIMEOUT_MS, .on_object = on_object, .on_done = on_done, .arg = i};
     i->request = engine_get(i->engine, &o);
+}
+
+/* Returns the ID of one of the container's networks that i->routable lacks, or NULL. */
+static const char *find_unknown_network(const struct inspection *i, const json_t *container)
+{
+    if (i->routable == NULL)
+        return NULL;
+    const char *name;
+    const json_t *network;
+    json_object_foreach (object_child(container, "NetworkSettings", "Networks"), name, network) {
+        const char *id = object_text(network, "NetworkID");
+        bool is_valid = id[0] != '\0' && id[strspn(id, NETWORK_ID_CHARS)] == '\0';
+        if (is_valid && json_object_get(i->routable, id) == NULL)
+            return id;
+    }
+    return NULL;
 }
 
 /* Sets i->subject, and returns the ID to fetch next, or NULL if the inspection is complete. */
@@ -37,10 +60,14 @@ static const char *choose_next(struct inspection *i)
         i->subject = INSPECT_IMAGE;
         return object_text(i->container, "Image");
     }
-    if (i->n_owners++ == OWNERS_MAX)
-        return NULL;
-    i->subject = INSPECT_OWNER;
-    return api_network_owner(i->owner != NULL ? i->owner : i->container);
+    const json_t *owner = i->owner != NULL ? i->owner : i->container;
+    if (api_network_owner(owner) != NULL && i->n_owners++ < OWNERS_MAX) {
+        i->subject = INSPECT_OWNER;
+        return api_network_owner(owner);
+    }
+    i->subject = INSPECT_NETWORK;
+    i->network_id = find_unknown_network(i, owner);
+    return i->network_id;
 }
 
 /* Moves the response to its place among the results. */
@@ -60,6 +87,11 @@ static void keep_response(struct inspection *i)
         json_decref(i->owner);
         i->owner = response;
         break;
+    case INSPECT_NETWORK:
+        if (json_object_set(i->routable, i->network_id, json_boolean(api_network_is_routable(response))) != 0)
+            exit_out_of_memory();
+        json_decref(response);
+        break;
     }
 }
 
@@ -77,6 +109,9 @@ static void handle_not_found(struct inspection *i)
     case INSPECT_OWNER:
         i->done(i, 0, NULL); /* The translation reports that the container has no address. */
         break;
+    case INSPECT_NETWORK:
+        i->done(i, ERR_UNAVAILABLE, "the engine does not know one of its networks");
+        break;
     }
 }
 
@@ -89,7 +124,7 @@ static const char *advance(struct inspection *i)
     const char *id = choose_next(i);
     if (id == NULL)
         return NULL;
-    if (!api_id_is_valid(id))
+    if (i->subject == INSPECT_IMAGE && !api_id_is_valid(id))
         return "the engine's response lacks the ID of the image";
     fetch(i, id);
     return NULL;
@@ -123,6 +158,7 @@ void inspection_fini(struct inspection *i)
     json_decref(i->container);
     json_decref(i->owner);
     json_decref(i->inherited);
+    json_decref(i->routable);
     json_decref(i->response);
     *i = (struct inspection){0};
 }

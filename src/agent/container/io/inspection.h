@@ -1,5 +1,5 @@
-/* Fetches all that the translation of one container needs: the container, the labels of its image, and the container
- * whose network namespace it has joined. */
+/* Fetches all that the translation of one container needs: the container, the labels of its image, the container
+ * whose network namespace it has joined, and its networks. */
 #ifndef AGENT_CONTAINER_IO_INSPECTION_H
 #define AGENT_CONTAINER_IO_INSPECTION_H
 
@@ -17,6 +17,7 @@ struct inspection {
     bool uses_compose;
     bool needs_image;
     bool may_have_crashed; /* The container is treated as if it were running. */
+    json_t *routable;      /* An owned reference to agent_location.routable, to which the networks are added. */
     inspection_done_fn *done;
 
     /* The results. The last two are NULL unless they are needed, and the container runs and has relevant labels. */
@@ -25,7 +26,8 @@ struct inspection {
 
     /* private */
     struct engine_request *request;
-    enum { INSPECT_CONTAINER, INSPECT_IMAGE, INSPECT_OWNER } subject;
+    enum { INSPECT_CONTAINER, INSPECT_IMAGE, INSPECT_OWNER, INSPECT_NETWORK } subject;
+    const char *network_id;
     json_t *response;
     unsigned n_owners;
 };

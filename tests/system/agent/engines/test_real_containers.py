@@ -135,6 +135,28 @@ def test_a_label_chooses_the_network(host):
     host.wait_served()
 
 
+def test_only_routable_addresses(bare_host):
+    host = bare_host
+    host.start_engine(host.engine)
+    host.shell("ip link add lan type veth peer name wire; ip link set lan up; ip link set wire up")
+    networks = {"shop": "", "closed": "--internal", "lan": "-d macvlan -o parent=lan --subnet 10.77.1.0/24"}
+    if host.engine == "docker":
+        networks["routed"] = "-o com.docker.network.bridge.enable_ip_masquerade=false"
+    host.start_container("default")
+    for name, options in networks.items():
+        host.cli(f"network create {options} {name}")
+        host.start_container(name, f"{WEB} --network {name}")
+    host.start_container("both", f"{WEB} --network shop")
+    host.cli("network connect lan both")
+    host.start_container("published", f"{WEB} -p 8081:80")
+    requested = host.start_container("requested", f"{WEB} -l rollcall.address=container")
+    host.start_agent("--routable-only")
+    routable = [host.endpoint(name) for name in networks.keys() & {"lan", "routed"}]
+    host.wait_served(*routable, host.endpoint("both", "lan"), (HOST_ADDRESS, 8081), requested)
+    for name in ("default", "shop", "closed"):
+        wait_log(host, name, "is not registered", host.endpoint(name)[0])
+
+
 # ── health ──
 
 def test_healthcheck_decides(host):

@@ -74,6 +74,16 @@ def test_different_ports_cause_a_warning(server):
     assert warnings("web") == ["80, 81, 65531, 65532 and others"]
 
 
+def test_containers_of_two_hosts_at_one_address_cause_a_warning(server):
+    s = server()
+    register(s, "billing", "a", "SOURCE", "container billing on app1")
+    register(s, "metrics", "a", "SOURCE", "container metrics on app1")
+    register(s, "db", "a", "SOURCE", "file db.json on app2")
+    assert "both have" not in s.cli("explain", "billing").stdout
+    register(s, "wiki", "a", "SOURCE", "container wiki on app2")
+    assert "billing on app1 and of wiki on app2 both have the address 10.0.0.5" in s.cli("explain", "billing").stdout
+
+
 def test_doctor_warns_about_different_ports(server):
     s = server()
 
