@@ -11,6 +11,7 @@
 #include "agent/container/api.h"
 #include "agent/container/objects.h"
 #include "agent/source.h"
+#include "base/minmax.h"
 #include "base/text/cstr.h"
 
 #define PORT_KEY_SIZE sizeof("65535/tcp")
@@ -118,6 +119,8 @@ static bool is_named(const struct labels *l, struct container_port port)
     return false;
 }
 
+#define PORT_NUMBER 0xffffU /* the bits of a rank that are no penalty */
+
 /* Each penalty outweighs all smaller ones together, and any port number. */
 enum port_penalty {
     PORT_UDP = 1 << 16,
@@ -141,35 +144,57 @@ static uint32_t port_rank(const json_t *owner, const struct labels *l, struct co
     return rank;
 }
 
-/* Lowers *best_rank and updates *best if a key of `candidates` is a better main port. */
-static void offer_ports(json_t *candidates, const json_t *owner, const struct labels *l, struct container_port *best,
-                        uint32_t *best_rank)
+/* Returns the lowest rank above `after` among the keys of `ports`, or UINT32_MAX. */
+static uint32_t next_rank(json_t *ports, const json_t *owner, const struct labels *l, uint32_t after)
 {
+    uint32_t best = UINT32_MAX;
     const char *key;
     const json_t *value;
-    json_object_foreach (candidates, key, value) {
+    json_object_foreach (ports, key, value) {
         struct container_port port;
         if (!container_port_parse(key, &port) || port.number == 0)
             continue;
         uint32_t rank = port_rank(owner, l, port);
-        if (rank < *best_rank) {
-            *best = port;
-            *best_rank = rank;
-        }
+        if (rank > after && rank < best)
+            best = rank;
     }
+    return best;
 }
 
-static struct container_port choose_port(const json_t *container, const json_t *owner, const struct labels *l)
+static uint32_t next_own_rank(const struct translation_input *in, const struct labels *l, uint32_t after)
 {
-    if (l->has_port)
-        return l->port;
-    struct container_port best = {0};
-    uint32_t best_rank = UINT32_MAX;
-    offer_ports(object_child(container, "Config", "ExposedPorts"), owner, l, &best, &best_rank);
-    /* The ports of a shared network namespace may belong to any of its containers. */
-    if (container == owner || best.number == 0)
-        offer_ports(object_child(owner, "NetworkSettings", "Ports"), owner, l, &best, &best_rank);
-    return best;
+    uint32_t exposed = next_rank(object_child(in->container, "Config", "ExposedPorts"), in->owner, l, after);
+    if (in->container != in->owner) /* The ports of a shared network namespace may belong to any of its containers. */
+        return exposed;
+    uint32_t listed = next_rank(object_child(in->owner, "NetworkSettings", "Ports"), in->owner, l, after);
+    return MIN(exposed, listed);
+}
+
+/* Sets ep->inner and the inner ports of ep->choices. The choices have equal penalties, so that an internal port cannot
+ * stand in for a published one that has failed. */
+static void choose_port(const struct translation_input *in, const struct labels *l, struct endpoint *ep)
+{
+    struct port_choices *c = &ep->choices;
+    if (l->has_port) {
+        ep->inner = l->port;
+        c->ports[c->n++].inner = l->port.number;
+        return;
+    }
+    uint32_t best = next_own_rank(in, l, 0);
+    if (best == UINT32_MAX)
+        best = next_rank(object_child(in->owner, "NetworkSettings", "Ports"), in->owner, l, 0);
+    if (best == UINT32_MAX)
+        return;
+    uint32_t rank = best;
+    while (c->n < PORT_CHOICES_MAX && (rank & ~PORT_NUMBER) == (best & ~PORT_NUMBER)) {
+        uint16_t number = rank & PORT_NUMBER;
+        if (number == in->open_port)
+            c->main = c->n;
+        c->ports[c->n++].inner = number;
+        rank = next_own_rank(in, l, rank);
+    }
+    ep->inner = (struct container_port){.number = c->ports[c->main].inner, .is_udp = (best & PORT_UDP) != 0};
+    c->is_optional = (best & PORT_UNPUBLISHED) != 0 && l->n_ports == 0 && l->n_checks == 0;
 }
 
 /* ── the container's address ── */
@@ -420,11 +445,23 @@ static int choose_on_own_network(const json_t *owner, const struct labels *l, co
     return 0;
 }
 
-int endpoint_choose(const json_t *container, const json_t *owner, const struct labels *l,
-                    const struct agent_location *agent, struct endpoint *out, struct buf *warnings, struct err *e)
+static uint16_t reach_port(const struct endpoint *ep, const struct translation_input *in, struct container_port inner)
 {
-    *out = (struct endpoint){.inner = choose_port(container, owner, l)};
-    bool has_lost_owner = api_network_owner(container) != NULL && !api_read_state(owner).is_running;
+    if (ep->probe_address[0] == '\0')
+        return 0;
+    if (ep->access == ENDPOINT_PROXIED)
+        return find_binding(in->owner, inner, ep->probe_address, &in->agent).port;
+    return inner.number;
+}
+
+int endpoint_choose(const struct translation_input *in, const struct labels *l, struct endpoint *out,
+                    struct buf *warnings, struct err *e)
+{
+    const json_t *owner = in->owner;
+    const struct agent_location *agent = &in->agent;
+    *out = (struct endpoint){0};
+    choose_port(in, l, out);
+    bool has_lost_owner = api_network_owner(in->container) != NULL && !api_read_state(owner).is_running;
     if (has_lost_owner)
         return err_set(e, ERR_BADARG, "the container whose network it has joined does not run; restart both");
     int rc;
@@ -440,18 +477,19 @@ int endpoint_choose(const json_t *container, const json_t *owner, const struct l
                    "the host's address is %s, which other hosts and containers cannot reach; give the agent "
                    "--address\n",
                    agent->host_address);
+    struct port_choices *c = &out->choices;
+    if (out->inner.is_udp || reach_port(out, in, out->inner) == 0)
+        *c = (struct port_choices){0};
+    for (size_t i = 0; i < c->n; i++)
+        c->ports[i].probed = reach_port(out, in, (struct container_port){.number = c->ports[i].inner});
     return rc;
 }
 
-uint16_t endpoint_probe_port(const struct endpoint *ep, const json_t *owner, const struct labels *l,
-                             const struct agent_location *agent, struct container_port inner)
+uint16_t endpoint_probe_port(const struct endpoint *ep, const struct translation_input *in, const struct labels *l,
+                             struct container_port inner)
 {
-    if (ep->probe_address[0] == '\0')
-        return 0;
-    if (ep->access == ENDPOINT_PROXIED)
-        return find_binding(owner, inner, ep->probe_address, agent).port;
     bool is_registered = inner.number == ep->inner.number || is_named(l, inner);
     if (ep->access == ENDPOINT_SHARED && !is_registered)
         return 0;
-    return inner.number;
+    return reach_port(ep, in, inner);
 }

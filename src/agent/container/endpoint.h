@@ -13,6 +13,18 @@ struct agent_location {
     json_t *routable;         /* With --routable-only, api_network_is_routable by network ID; otherwise NULL. */
 };
 
+#define PORT_CHOICES_MAX 16
+
+/* The TCP ports that may become the main port, with the best first. There are none if the agent cannot probe them. */
+struct port_choices {
+    struct {
+        uint16_t inner;  /* inside the container */
+        uint16_t probed; /* at the probe address */
+    } ports[PORT_CHOICES_MAX];
+    size_t n, main;
+    bool is_optional; /* Only the image or EXPOSE has mentioned them, so the container may not be a server at all. */
+};
+
 struct endpoint {
     char address[ADDRESS_TEXT_MAX];  /* may be SOURCE_HOST_ADDRESS, or "" if nothing is to be registered */
     struct container_port inner;     /* the main port inside the container */
@@ -26,16 +38,24 @@ struct endpoint {
         ENDPOINT_SHARED,  /* The container uses the host's network. */
         ENDPOINT_PROXIED, /* The container has no address, as with rootless Podman, but has published ports. */
     } access;
+    struct port_choices choices;
 };
 
-/* `container` is a response of GET /containers/ID/json. `owner` is that of the container whose network namespace it
- * uses, usually the same. Appends warnings to `warnings`, one per line. Returns 0 or ERR_BADARG. */
-int endpoint_choose(const json_t *container, const json_t *owner, const struct labels *l,
-                    const struct agent_location *agent, struct endpoint *out, struct buf *warnings,
-                    struct err *e) MUST_CHECK;
+struct translation_input {
+    const json_t *container; /* GET /containers/ID/json */
+    const json_t *owner;     /* the same for api_network_owner(container), or else `container` */
+    const json_t *inherited; /* labels_of_image, or NULL to accept the image's labels */
+    bool uses_compose;
+    uint16_t open_port; /* the port inside the container that has last accepted a connection, or 0 */
+    struct agent_location agent;
+};
+
+/* Appends warnings to `warnings`, one per line. Returns 0 or ERR_BADARG. */
+int endpoint_choose(const struct translation_input *in, const struct labels *l, struct endpoint *out,
+                    struct buf *warnings, struct err *e) MUST_CHECK;
 /* Returns the port of ep->probe_address that leads to the container's port `inner`, or 0 if there is none that is
- * known to belong to this container. The other arguments are those of endpoint_choose. */
-uint16_t endpoint_probe_port(const struct endpoint *ep, const json_t *owner, const struct labels *l,
-                             const struct agent_location *agent, struct container_port inner);
+ * known to belong to this container. */
+uint16_t endpoint_probe_port(const struct endpoint *ep, const struct translation_input *in, const struct labels *l,
+                             struct container_port inner);
 
 #endif

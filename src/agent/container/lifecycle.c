@@ -1,5 +1,5 @@
 /* The port is probed only while there is doubt: until it first accepts a connection, after a stop signal that the
- * container has survived, and while the engine is away. An idle container costs nothing. */
+ * container has survived, while the engine is away, and while a better port may yet open. An idle container costs nothing. */
 #include "agent/container/lifecycle.h"
 
 #include "base/minmax.h"
@@ -148,13 +148,19 @@ static bool is_held_by_port(const struct container_lifecycle *l)
     return l->has_port && l->port == PORT_CLOSED;
 }
 
+bool lifecycle_is_no_server(const struct container_lifecycle *l)
+{
+    return l->is_port_optional && !l->was_open && is_held_by_port(l) && l->starting_until_ms == 0;
+}
+
 uint64_t lifecycle_next_probe_ms(const struct container_lifecycle *l)
 {
     if (!l->has_port || l->state.is_paused || l->state.health == CHECK_CRITICAL)
         return LIFECYCLE_NEVER;
     if (l->port == PORT_UNKNOWN && l->probed_ms == 0)
         return 0;
-    if (l->port == PORT_UNKNOWN || is_held_by_port(l)) {
+    bool seeks_port = l->has_better_port || (l->has_other_ports && l->port == PORT_CLOSED);
+    if (l->port == PORT_UNKNOWN || is_held_by_port(l) || seeks_port) {
         uint64_t delay_ms = 0;
         if (l->probed_ms > l->waiting_since_ms)
             delay_ms = (l->probed_ms - l->waiting_since_ms) / PROBE_DELAY_DIVISOR;
@@ -177,6 +183,13 @@ uint64_t lifecycle_deadline_ms(const struct container_lifecycle *l)
     return deadline_ms;
 }
 
+static bool awaits_probe(const struct container_lifecycle *l)
+{
+    if (!l->has_port || l->port != PORT_UNKNOWN || l->state.health == CHECK_CRITICAL)
+        return false;
+    return l->state.health == CHECK_NONE || l->has_other_ports;
+}
+
 struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l)
 {
     struct lifecycle_verdict v = {
@@ -188,11 +201,11 @@ struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l)
         v.output = "the container is paused";
     } else if (l->state.health != CHECK_CRITICAL && is_held_by_port(l)) {
         v.output = "the container's port does not accept connections; check rollcall.port";
+    } else if (awaits_probe(l)) {
+        v.health = CHECK_NONE;
     } else if (l->state.health != CHECK_NONE) {
         v.health = l->state.health;
         v.output = l->state.health_text;
-    } else if (l->has_port && l->port == PORT_UNKNOWN) {
-        v.health = CHECK_NONE;
     } else {
         v.health = CHECK_PASSING;
         v.output = "the container is running";

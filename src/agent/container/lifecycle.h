@@ -28,6 +28,8 @@ struct container_lifecycle { /* initially zero */
     uint64_t drain_until_ms;          /* 0 if it is not draining */
 
     bool has_port; /* It has a TCP port that the agent may probe. */
+    /* The caller sets these after each inspection, from struct port_choices. */
+    bool has_other_ports, has_better_port, is_port_optional;
     bool was_open;
     enum port_state port;
     uint64_t waiting_since_ms, probed_ms;
@@ -64,6 +66,8 @@ void lifecycle_orphaned(struct container_lifecycle *l, uint64_t now_ms);
 void lifecycle_advance(struct container_lifecycle *l, uint64_t now_ms);
 /* Returns whether the container has been without its engine for too long, and must be removed. */
 bool lifecycle_is_abandoned(const struct container_lifecycle *l, uint64_t now_ms);
+/* Returns whether the container has not opened an optional port within its start allowance, and is not registered. */
+bool lifecycle_is_no_server(const struct container_lifecycle *l);
 
 /* These return the time of the next probe and of the next lifecycle_advance, or LIFECYCLE_NEVER. */
 uint64_t lifecycle_next_probe_ms(const struct container_lifecycle *l);

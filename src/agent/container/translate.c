@@ -58,7 +58,7 @@ static int confine_check(const struct translation_input *in, struct labels *l, c
         inner.number = ep->inner.number;
     if (inner.number == 0)
         return err_set(e, ERR_BADARG, "the container has no port; set rollcall.port, or give the check a port");
-    uint16_t port = endpoint_probe_port(ep, in->owner, l, &in->agent, inner);
+    uint16_t port = endpoint_probe_port(ep, in, l, inner);
     if (port == 0)
         return err_set(e, ERR_BADARG,
                        "port %u is not known to be this container's; on the host's network, name it with "
@@ -123,7 +123,7 @@ static int translate_labels(const struct translation_input *in, struct labels *l
                             struct buf *warnings, struct err *e)
 {
     struct endpoint ep;
-    int rc = endpoint_choose(in->container, in->owner, l, &in->agent, &ep, warnings, e);
+    int rc = endpoint_choose(in, l, &ep, warnings, e);
     if (rc != 0 || ep.address[0] == '\0')
         return rc;
     const char *checks[LABELS_LIST_MAX];
@@ -135,8 +135,7 @@ static int translate_labels(const struct translation_input *in, struct labels *l
     if (l->project != NULL)
         CSTR_COPY(out->project, l->project);
     strcpy(out->probe_address, ep.probe_address);
-    out->probe_port = endpoint_probe_port(&ep, in->owner, l, &in->agent, ep.inner);
-    out->is_udp = ep.inner.is_udp;
+    out->choices = ep.choices;
     out->is_proxied = ep.access == ENDPOINT_PROXIED;
     return build_spec(in->container, l, &ep, checks, &out->spec, e);
 }

@@ -6,23 +6,13 @@
 
 #define CONTAINER_NAME_MAX 100 /* Longer names are truncated. */
 
-struct translation_input {
-    const json_t *container; /* GET /containers/ID/json */
-    const json_t *owner;     /* the same for api_network_owner(container), or else `container` */
-    const json_t *inherited; /* labels_of_image, or NULL to accept the image's labels */
-    bool uses_compose;
-    struct agent_location agent;
-};
-
 struct translation {
     struct instance_spec *spec; /* NULL if the container is not to be registered. The owner calls spec_unref. */
     char service[SERVICE_NAME_MAX + 1];
     char project[SERVICE_NAME_MAX + 1]; /* the Compose project if `service` comes from Compose, or "" */
 
-    /* Where the agent reaches the main port. The address is that of struct endpoint, and the port may be 0. */
-    char probe_address[IP_ADDRESS_TEXT_MAX];
-    uint16_t probe_port;
-    bool is_udp;
+    char probe_address[IP_ADDRESS_TEXT_MAX]; /* as in struct endpoint */
+    struct port_choices choices;
     bool is_proxied; /* A proxy accepts connections there even while the container does not. */
 };
 

@@ -226,6 +226,19 @@ def test_new_container_is_served_once_it_listens(host):
         wait_until(lambda: host.served() == [(HOST, port)])
 
 
+@pytest.mark.parametrize("health", [None, "healthy"])
+def test_the_lowest_open_port_is_served(host, health):
+    address = host.engine.new_address()
+    with socket.socket() as lower:
+        lower.bind((address, 5044))
+        web = host.engine.run("web", WEB, address=address, health=health, exposed=[5043, 5044])
+        host.start_agent()
+        assert wait_until(host.served) == [(address, web.port)]
+        lower.listen()
+        wait_until(lambda: host.served() == [(address, 5044)])
+    assert alerts(host.server, "web") == []
+
+
 def test_container_without_an_address_is_probed_through_the_proxy(host):
     def waits_for_the_container():
         with socket.create_server((HOST, 0)) as proxy:

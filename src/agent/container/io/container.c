@@ -24,6 +24,7 @@
 #define PODMAN_HEALTH_WAIT_MS 300 /* Podman reports a probe before it stores the result. */
 
 static void refresh(struct container *c);
+static void start_probe(struct container *c, size_t choice);
 
 void container_table_wake(struct container_table *t)
 {
@@ -110,6 +111,7 @@ static void end_run(struct container *c)
     spec_unref(c->translation.spec);
     c->translation = (struct translation){0};
     c->lifecycle = (struct container_lifecycle){0};
+    c->open_port = 0;
 }
 
 /* `remark` follows the container's name in the instance's SOURCE. */
@@ -173,9 +175,37 @@ static void remove_container(struct container *c)
 
 /* ── probes and timers ── */
 
+/* Returns how many choices a round of probes tries. Once the main port has been open, only a better one replaces it. */
+static size_t count_choices(const struct container *c)
+{
+    const struct port_choices *choices = &c->translation.choices;
+    if (!c->lifecycle.was_open)
+        return choices->n;
+    bool doubts_main = c->lifecycle.port != PORT_OPEN || c->lifecycle.orphan_until_ms != 0;
+    return doubts_main ? choices->main + 1 : choices->main;
+}
+
+/* A round of probes tries the choices in order, until one is open. The lifecycle learns only of the main port. */
 static void on_probed(struct port_probe *probe, enum port_state result)
 {
     struct container *c = CONTAINER_OF(probe, struct container, probe);
+    const struct port_choices *choices = &c->translation.choices;
+    bool is_main = c->probed_choice == choices->main;
+    if (!is_main && (result != PORT_OPEN || c->engine->state != ENGINE_UP))
+        result = PORT_CLOSED;
+    if (result == PORT_CLOSED && c->probed_choice + 1 < count_choices(c)) {
+        start_probe(c, c->probed_choice + 1);
+        return;
+    }
+    if (result == PORT_OPEN)
+        c->open_port = choices->ports[c->probed_choice].inner;
+    if (result == PORT_OPEN && !is_main) {
+        container_request_inspection(c); /* Its translation changes the main port. */
+        lifecycle_probed(&c->lifecycle, PORT_UNKNOWN, clock_mono_ms());
+        return;
+    }
+    if (c->probed_choice < choices->main)
+        result = PORT_UNKNOWN;
     lifecycle_probed(&c->lifecycle, result, clock_mono_ms());
     if (c->lifecycle.port == PORT_UNREACHABLE && c->lifecycle.state.health == CHECK_NONE)
         log_event(LOG_LEVEL_WARN, "container_unreachable", "container", c->name, "address",
@@ -185,7 +215,7 @@ static void on_probed(struct port_probe *probe, enum port_state result)
     refresh(c);
 }
 
-static void start_probe(struct container *c)
+static void start_probe(struct container *c, size_t choice)
 {
     const struct translation *t = &c->translation;
     const char *address = t->probe_address;
@@ -197,7 +227,8 @@ static void start_probe(struct container *c)
     struct address parsed;
     if (address_parse(first, &parsed, NULL) != 0 || parsed.host != NULL)
         strcpy(first, "127.0.0.1");
-    port_probe_start(&c->probe, first, t->probe_port, t->is_proxied);
+    c->probed_choice = choice;
+    port_probe_start(&c->probe, first, t->choices.ports[choice].probed, t->is_proxied);
 }
 
 static void arm_timer(struct container *c)
@@ -210,11 +241,23 @@ static void arm_timer(struct container *c)
     timer_restart_at(c->table->loop, &c->timer, at_ms);
 }
 
+static void withdraw_non_server(struct container *c)
+{
+    if (!c->is_put)
+        return;
+    log_event(LOG_LEVEL_WARN, "container_warning", "container", c->name, "reason",
+              "the container listens on none of its exposed ports, and is not registered until it does", NULL);
+    withdraw(c);
+    c->is_unseen = true; /* A crash is still reported. */
+}
+
 /* Call after any change of the lifecycle. */
 static void refresh(struct container *c)
 {
     lifecycle_advance(&c->lifecycle, clock_mono_ms());
-    if (c->lifecycle.is_inspected) /* Otherwise it does not run, and its translation only serves to report a crash. */
+    if (lifecycle_is_no_server(&c->lifecycle))
+        withdraw_non_server(c);
+    else if (c->lifecycle.is_inspected) /* Otherwise it does not run, and its translation only reports a crash. */
         put(c, lifecycle_verdict(&c->lifecycle), "");
     arm_timer(c);
 }
@@ -230,7 +273,7 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int revents)
     if (c->inspect_at_ms <= now_ms)
         container_request_inspection(c);
     if (!c->probe.is_active && lifecycle_next_probe_ms(&c->lifecycle) <= now_ms)
-        start_probe(c);
+        start_probe(c, 0);
     refresh(c);
 }
 
@@ -245,6 +288,7 @@ static void translate(struct container *c, const struct inspection *i)
         .owner = i->owner != NULL ? i->owner : i->container,
         .inherited = c->inherited,
         .uses_compose = t->options.compose,
+        .open_port = c->open_port,
         .agent = {.host_address = source_host_address(t->source),
                   .is_host_unknown = t->own_networks != NULL && !t->options.has_address,
                   .is_address_chosen = !t->options.has_address,
@@ -275,10 +319,13 @@ static void apply_running(struct container *c, const struct inspection *i)
         settle(c);
         return;
     }
-    if (lifecycle_inspected(&c->lifecycle, &c->state, t->probe_port != 0 && !t->is_udp, c->inspected_ms)) {
+    if (lifecycle_inspected(&c->lifecycle, &c->state, t->choices.n > 0, c->inspected_ms)) {
         withdraw(c);
         port_probe_cancel(&c->probe);
     }
+    c->lifecycle.has_other_ports = t->choices.n > 1;
+    c->lifecycle.has_better_port = t->choices.main > 0;
+    c->lifecycle.is_port_optional = t->choices.is_optional;
 }
 
 /* Returns false if the container is of no further interest. */

@@ -47,7 +47,7 @@ struct container {
     bool has_exited;   /* It has exited since then, so the result must be discarded. */
     bool is_settled;   /* It has been put, rejected, or has failed to be inspected. */
     bool is_put;       /* The inventory has its instance. */
-    bool is_unseen;    /* It has just been created or started, has got no signal, and has not been put yet. */
+    bool is_unseen;    /* It has been created or started, has got no signal, and is not put. */
     uint32_t retry_ms; /* the delay after the last failed inspection, or 0 */
     uint64_t inspect_at_ms, inspected_ms;
     json_t *inherited;      /* labels_of_image, once it is known */
@@ -57,6 +57,8 @@ struct container {
     struct translation translation;
     struct container_lifecycle lifecycle;
     struct port_probe probe;
+    size_t probed_choice; /* the index of the probe's port in translation.choices */
+    uint16_t open_port;   /* see struct translation_input */
     ev_timer timer;
 };
 

@@ -109,6 +109,13 @@ def test_a_published_port_is_reachable_from_another_host(host):
     host.wait_served((HOST_ADDRESS, 8081), host.published("web2"))
 
 
+def test_the_port_that_listens_is_served(host):
+    host.start_container("web1", "-l rollcall.service=web -p 5044:5044 -p 9001:9000", f"{HTTPD} -p 9000")
+    host.wait_served((HOST_ADDRESS, 9001))
+    assert f"{HOST_ADDRESS}:9001" in host.rollcall("agent", "--dry-run")
+    assert host.rows("EVENTS") == []
+
+
 def test_a_loopback_port_is_not_advertised(host):
     host.wait_served(host.start_container("web1", f"{WEB} -p 127.0.0.1:8081:80"))
 
@@ -304,9 +311,10 @@ def test_bad_deployments_each_page(host):
         "web-exits": ("", "sh -c 'exit 1'"),
         "web-loops": ("--restart always", "sh -c 'sleep 0.3; exit 1'"),
         "web-unhealthy": (HEALTHCHECK, HTTPD),
-        "web-deaf": ("", "sleep 1000"),
+        "web-deaf": ("-p 80", "sleep 1000"),
         "web-wrong": ("-l rollcall.check=http://:80/missing", HTTPD),
     }
+    host.start_container("worker", "-l rollcall.service=web-worker --expose 80", "sleep 1000")  # It is no server.
     for service, (options, command) in deployments.items():
         labels = f"-l rollcall.service={service} --expose 80"
         host.wait_served(host.start_container(f"{service}-old", labels), name=service)
@@ -317,6 +325,7 @@ def test_bad_deployments_each_page(host):
         return [event["service"] for event in host.rows("EVENTS", "COUNT", 1000) if event["severity"] == "critical"]
 
     wait_until(lambda: set(pages()) == set(deployments), 150, what="each service is down")
+    wait_log(host, "worker", "listens on none of its exposed ports")
     assert sorted(pages()) == sorted(deployments)
 
 

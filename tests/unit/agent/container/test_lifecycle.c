@@ -75,6 +75,19 @@ static void test_start_allowance(void **state)
     assert_false(lifecycle_verdict(&l).is_starting);
 }
 
+static void test_optional_port_that_stays_closed(void **state)
+{
+    struct container_lifecycle l = inspected(CHECK_NONE);
+    l.is_port_optional = true;
+    lifecycle_probed(&l, PORT_CLOSED, T0_MS);
+    assert_false(lifecycle_is_no_server(&l));
+    lifecycle_advance(&l, T0_MS + 60000);
+    assert_true(lifecycle_is_no_server(&l));
+    lifecycle_probed(&l, PORT_OPEN, T0_MS + 60000);
+    lifecycle_probed(&l, PORT_CLOSED, T0_MS + 60000);
+    assert_false(lifecycle_is_no_server(&l));
+}
+
 static void test_port_that_cannot_be_probed_does_not_matter(void **state)
 {
     struct container_lifecycle l = inspected(CHECK_NONE);
@@ -220,6 +233,7 @@ int main(void)
         cmocka_unit_test(test_signal_belongs_to_one_run),
         cmocka_unit_test(test_port_stands_in_for_the_engine),
         cmocka_unit_test(test_start_allowance),
+        cmocka_unit_test(test_optional_port_that_stays_closed),
         cmocka_unit_test(test_stop_is_no_crash),
         cmocka_unit_test(test_sigkill_under_podman_needs_a_recent_event),
     };

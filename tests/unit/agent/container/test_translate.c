@@ -32,6 +32,7 @@ struct row {
     const char *guest_ports; /* The labeled container has these, and joins the network of the described one. */
     const char *host_address, *agent_networks;
     bool uses_compose;
+    uint16_t open_port;
 };
 
 static const char *or_else(const char *value, const char *fallback)
@@ -57,7 +58,7 @@ static void describe(const struct translation *t, struct buf *out)
     for (size_t i = 0; i < d->n_checks; i++)
         buf_printf(out, " (%s at %s)", d->more->checks[i].text, probes_host ? "HOST" : t->probe_address);
     if (t->is_proxied)
-        buf_printf(out, " proxied:%u", t->probe_port);
+        buf_printf(out, " proxied:%u", t->choices.ports[t->choices.main].probed);
 }
 
 static void check_row(const struct row *r)
@@ -78,6 +79,7 @@ static void check_row(const struct row *r)
         .owner = owner,
         .inherited = inherited,
         .uses_compose = r->uses_compose,
+        .open_port = r->open_port,
         .agent = {.host_address = or_else(r->host_address, "192.0.2.1"),
                   .is_host_unknown = r->agent_networks != NULL && r->host_address == NULL,
                   .networks = agent_networks},
@@ -194,6 +196,8 @@ static void test_main_port(void **state)
 {
     static const struct row rows[] = {
         {.ports = "'443/tcp':null,'53/udp':null,'80/tcp':null", .expected = "web 172.17.0.2 80"},
+        {.ports = "'443/tcp':null,'80/tcp':null", .open_port = 443, .expected = "web 172.17.0.2 443"},
+        {.ports = "'22/tcp':null," ANY_8080, .open_port = 22, .expected = "web HOST 8080"},
         {.ports = "'53/udp':null", .expected = "web 172.17.0.2 53"},
         {.ports = "'22/tcp':null," ANY_8080, .expected = "web HOST 8080"},
         {.ports = LOOPBACK ",'443/tcp':[" BOUND("", "8443") "]", .expected = "web HOST 8443"},
