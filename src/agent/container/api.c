@@ -232,6 +232,19 @@ const char *api_network_owner(const json_t *container)
     return id != NULL && api_id_is_valid(id) ? id : NULL;
 }
 
+bool api_uses_host_network(const json_t *container)
+{
+    return strcmp(object_text(json_object_get(container, "HostConfig"), "NetworkMode"), "host") == 0;
+}
+
+double api_owner_restarted_s(const json_t *container, const json_t *owner)
+{
+    double started_s = api_read_state(owner).started_s;
+    if (api_uses_host_network(owner) || started_s <= api_read_state(container).started_s)
+        return 0;
+    return started_s;
+}
+
 bool api_network_is_routable(const json_t *network)
 {
     if (strcmp(object_text(network, "Driver"), "bridge") != 0)

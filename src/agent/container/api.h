@@ -62,6 +62,7 @@ struct api_state {
     bool is_unhealthy;        /* `health` is critical, and not just because the HEALTHCHECK is still starting. */
     uint32_t verdict_s;       /* The HEALTHCHECK's settings promise a verdict within this time; 0 without one. */
     double started_s;         /* Unix time, or 0 if unknown */
+    double owner_restarted_s; /* The caller may set it to the result of api_owner_restarted_s. */
     int stop_signal;
     uint32_t stop_timeout_s; /* after which the engine sends SIGKILL */
 };
@@ -71,6 +72,9 @@ struct api_state api_read_state(const json_t *container);
 bool api_summary_contradicts(const json_t *summary, const struct api_state *state);
 /* Returns the ID of the container whose network namespace this one has joined, or NULL. */
 const char *api_network_owner(const json_t *container);
+bool api_uses_host_network(const json_t *container);
+/* Returns the Unix time at which the owner of the container's network namespace has started with a new one, or 0. */
+double api_owner_restarted_s(const json_t *container, const json_t *owner);
 /* Reads GET /networks/ID. Returns false for a masqueraded or internal bridge, whose addresses every host uses. */
 bool api_network_is_routable(const json_t *network);
 

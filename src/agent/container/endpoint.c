@@ -27,11 +27,6 @@ static bool is_ip_address(int family, const char *text)
     return inet_pton(family, text, &bytes) == 1;
 }
 
-static bool uses_host_network(const json_t *owner)
-{
-    return strcmp(object_text(json_object_get(owner, "HostConfig"), "NetworkMode"), "host") == 0;
-}
-
 static bool label_is(const char *value, const char *keyword)
 {
     return value != NULL && strcmp(value, keyword) == 0;
@@ -181,7 +176,8 @@ static void choose_port(const struct translation_input *in, const struct labels 
         return;
     }
     uint32_t best = next_own_rank(in, l, 0);
-    if (best == UINT32_MAX)
+    c->is_borrowed = best == UINT32_MAX;
+    if (c->is_borrowed)
         best = next_rank(object_child(in->owner, "NetworkSettings", "Ports"), in->owner, l, 0);
     if (best == UINT32_MAX)
         return;
@@ -465,7 +461,7 @@ int endpoint_choose(const struct translation_input *in, const struct labels *l, 
     if (has_lost_owner)
         return err_set(e, ERR_BADARG, "the container whose network it has joined does not run; restart both");
     int rc;
-    if (uses_host_network(owner))
+    if (api_uses_host_network(owner))
         rc = choose_on_host_network(l, agent, out, e);
     else
         rc = choose_on_own_network(owner, l, agent, out, warnings, e);

@@ -22,6 +22,7 @@ struct port_choices {
         uint16_t probed; /* at the probe address */
     } ports[PORT_CHOICES_MAX];
     size_t n, main;
+    bool is_borrowed; /* The container has no ports of its own, and this is one of its network's owner. */
     bool is_optional; /* Only the image or EXPOSE has mentioned them, so the container may not be a server at all. */
 };
 

@@ -89,6 +89,8 @@ bool lifecycle_inspected(struct container_lifecycle *l, const struct api_state *
         };
         drain_if_signaled(l);
     }
+    if (state->owner_restarted_s != l->state.owner_restarted_s)
+        l->port = PORT_UNKNOWN;
     l->state = *state;
     if (state->is_unhealthy)
         l->starting_until_ms = 0;
@@ -139,18 +141,27 @@ bool lifecycle_is_abandoned(const struct container_lifecycle *l, uint64_t now_ms
     return l->orphan_until_ms != 0 && now_ms >= l->orphan_until_ms;
 }
 
+/* The restart of its network's owner leaves a container in a namespace without interfaces, where its HEALTHCHECK still
+ * passes. Podman's restart policy keeps the namespace, so an open port proves the opposite. */
+static bool is_cut_off(const struct container_lifecycle *l)
+{
+    return l->state.owner_restarted_s != 0 && l->port != PORT_OPEN;
+}
+
 /* A HEALTHCHECK overrules a port that has never been open, since the image may expose one that is not in use. */
 static bool is_held_by_port(const struct container_lifecycle *l)
 {
     bool has_healthcheck = l->state.health != CHECK_NONE;
-    if (has_healthcheck && !l->was_open)
+    if (has_healthcheck && !l->was_open && !is_cut_off(l))
         return false;
     return l->has_port && l->port == PORT_CLOSED;
 }
 
 bool lifecycle_is_no_server(const struct container_lifecycle *l)
 {
-    return l->is_port_optional && !l->was_open && is_held_by_port(l) && l->starting_until_ms == 0;
+    if (l->was_open || is_cut_off(l))
+        return false;
+    return l->is_port_optional && is_held_by_port(l) && l->starting_until_ms == 0;
 }
 
 uint64_t lifecycle_next_probe_ms(const struct container_lifecycle *l)
@@ -187,7 +198,7 @@ static bool awaits_probe(const struct container_lifecycle *l)
 {
     if (!l->has_port || l->port != PORT_UNKNOWN || l->state.health == CHECK_CRITICAL)
         return false;
-    return l->state.health == CHECK_NONE || l->has_other_ports;
+    return l->state.health == CHECK_NONE || l->has_other_ports || is_cut_off(l);
 }
 
 struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l)
@@ -199,10 +210,13 @@ struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l)
     };
     if (l->state.is_paused) {
         v.output = "the container is paused";
-    } else if (l->state.health != CHECK_CRITICAL && is_held_by_port(l)) {
-        v.output = "the container's port does not accept connections; check rollcall.port";
     } else if (awaits_probe(l)) {
         v.health = CHECK_NONE;
+    } else if (is_cut_off(l)) {
+        v.output = "the owner of its network has restarted; restart this container too";
+        v.is_starting = false;
+    } else if (l->state.health != CHECK_CRITICAL && is_held_by_port(l)) {
+        v.output = "the container's port does not accept connections; check rollcall.port";
     } else if (l->state.health != CHECK_NONE) {
         v.health = l->state.health;
         v.output = l->state.health_text;

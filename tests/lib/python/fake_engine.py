@@ -133,7 +133,8 @@ class FakeContainer:
         if self.host_network or self.network_of or not self.address:
             return {}
         name = "podman" if self.engine.is_podman else "bridge"
-        return {name: {**recorded[name], "IPAddress": self.address if self._has_network() else ""}}
+        return {name: {**recorded[name], "IPAddress": self.address if self._has_network() else "",
+                       "EndpointID": "" if self.engine.is_podman else str(self.started)}}
 
     def _bindings(self):
         if self.published is None:

@@ -574,6 +574,24 @@ def test_shared_network_namespaces(host, loses_events):
     host.agent.wait_log("whose network it has joined")
 
 
+@pytest.mark.parametrize("loses_events", [False, True])
+def test_a_restart_of_the_owner_cuts_a_container_off(host, loses_events):
+    owner = host.engine.run("vpn", {})
+    guest, spared = (host.engine.run(name, WEB, address=owner.address, network_of=owner, health="healthy")
+                     for name in ("guest", "spared"))
+    host.start_agent()
+    host.wait_served(guest, spared)
+    host.engine.loses_events = loses_events
+    guest.close_port()
+    owner.exit()
+    owner.start()
+    host.wait_state(guest, "critical")
+    host.wait_served(spared)
+    guest.exit()
+    guest.start()
+    host.wait_served(guest, spared)
+
+
 @every_flavor
 def test_a_bridge_address_needs_a_request(host):
     hidden = host.engine.run("hidden", WEB)

@@ -207,7 +207,7 @@ static void on_probed(struct port_probe *probe, enum port_state result)
     if (c->probed_choice < choices->main)
         result = PORT_UNKNOWN;
     lifecycle_probed(&c->lifecycle, result, clock_mono_ms());
-    if (c->lifecycle.port == PORT_UNREACHABLE && c->lifecycle.state.health == CHECK_NONE)
+    if (c->lifecycle.port == PORT_UNREACHABLE && c->state.health == CHECK_NONE && c->state.owner_restarted_s == 0)
         log_event(LOG_LEVEL_WARN, "container_unreachable", "container", c->name, "address",
                   c->translation.probe_address, "impact", "it is served, although its port may not be open yet", "fix",
                   "give it a HEALTHCHECK, or connect the agent to its network", NULL);
@@ -311,6 +311,8 @@ static void apply_running(struct container *c, const struct inspection *i)
         CSTR_COPY(c->owner_id, owner_id);
         list_push(&c->table->guests, &c->guest_link);
     }
+    if (i->owner != NULL)
+        c->state.owner_restarted_s = api_owner_restarted_s(i->container, i->owner);
     translate(c, i);
     const struct translation *t = &c->translation;
     if (t->spec == NULL) {
@@ -319,7 +321,9 @@ static void apply_running(struct container *c, const struct inspection *i)
         settle(c);
         return;
     }
-    if (lifecycle_inspected(&c->lifecycle, &c->state, t->choices.n > 0, c->inspected_ms)) {
+    /* A restarted owner may itself listen on a borrowed port, and Docker always replaces the namespace. */
+    bool is_port_lost = c->state.owner_restarted_s != 0 && t->choices.is_borrowed && !c->engine->version.is_podman;
+    if (lifecycle_inspected(&c->lifecycle, &c->state, t->choices.n > 0 && !is_port_lost, c->inspected_ms)) {
         withdraw(c);
         port_probe_cancel(&c->probe);
     }

@@ -177,6 +177,21 @@ def test_healthcheck_decides(host):
         host.wait_served(*endpoints)
 
 
+def test_a_restart_of_the_owner_cuts_a_container_off(host):
+    host.start_container("vpn", "-p 8081:80", "sleep 1000")
+    options = "-l rollcall.service=web --network container:vpn --health-cmd 'test -e /www' --health-interval 1s"
+    host.start_container("web1", options)
+    host.run_healthcheck("web1")
+    host.wait_served((HOST_ADDRESS, 8081))
+    host.cli("restart -t 0 vpn")
+    wait_until(lambda: [i["state"] for i in host.instances()] == ["critical"])
+    assert "restart this container too" in host.rollcall("explain", "web")
+    host.cli("restart -t 0 web1")
+    host.run_healthcheck("web1")
+    host.wait_served((HOST_ADDRESS, 8081))
+    assert fetch(host, (HOST_ADDRESS, 8081)) == "ok\n"
+
+
 def test_a_paused_container_is_not_served(host):
     web = host.start_container("web1")
     host.wait_served(web)
