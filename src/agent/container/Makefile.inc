@@ -10,6 +10,8 @@ libcontainer_a_SOURCES = \
 	src/agent/container/lifecycle.h \
 	src/agent/container/objects.c \
 	src/agent/container/objects.h \
+	src/agent/container/registrator.c \
+	src/agent/container/registrator.h \
 	src/agent/container/translate.c \
 	src/agent/container/translate.h
 

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "agent/container/objects.h"
+#include "agent/container/registrator.h"
 #include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
@@ -276,6 +277,7 @@ int labels_read(const json_t *container, const json_t *inherited, bool uses_comp
     *out = (struct labels){0};
     if (is_excluded(labels, inherited))
         return 0;
+    registrator_warn(container, warnings);
     size_t n_own = 0;
     int rc = read_own(labels, inherited, out, &n_own, warnings, e);
     if (rc != 0 || out->service != NULL)

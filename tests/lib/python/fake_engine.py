@@ -35,7 +35,7 @@ class FakeContainer:
 
     def __init__(self, engine, name, labels, *, address=None, health=None, published=None, listens=True,
                  image_labels=None, stop_signal=None, stop_timeout=None, network_of=None, host_network=False,
-                 restart="no", starts=True, exposed=()):
+                 restart="no", starts=True, exposed=(), environment=()):
         """`published` is a pair of host address and port for the container's port. `health` is the status of its
         HEALTHCHECK, if any. An `address` of "" stands for rootless Podman. `exposed` has further ports."""
         self.engine, self.name, self.health, self.published = engine, name, health, published
@@ -43,7 +43,7 @@ class FakeContainer:
         self.image_labels, self.has_image = image_labels or {}, True
         self.labels = {**self.image_labels, **labels}
         self.stop_signal, self.stop_timeout, self.exposed = stop_signal, stop_timeout, exposed
-        self.network_of, self.host_network = network_of, host_network
+        self.network_of, self.host_network, self.environment = network_of, host_network, environment
         self.address = engine.new_address() if address is None else address
         self.status, self.started, self.port, self.listener = "created", 0, 0, None
         self.exit_code = 0
@@ -156,7 +156,7 @@ class FakeContainer:
         if self.health is None and not is_podman:
             del out["State"]["Health"]
         ports = {f"{port}/tcp": {} for port in (self.port, *self.exposed)}
-        out["Config"].update(Labels=self.labels, ExposedPorts=ports)
+        out["Config"].update(Labels=self.labels, Env=self.environment, ExposedPorts=ports)
         out["HostConfig"]["RestartPolicy"] = {"Name": self.restart}
         if self.stop_signal is not None:
             out["Config"]["StopSignal"] = str(int(signal.Signals[self.stop_signal])) if is_podman else self.stop_signal

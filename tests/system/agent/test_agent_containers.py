@@ -3,6 +3,7 @@
 import contextlib
 import os
 import random
+import re
 import signal
 import socket
 import threading
@@ -626,7 +627,25 @@ def test_idle_containers_are_not_polled(host):
     host.wait_served(*containers)
     host.wait_listings(3 if host.engine.is_podman else 2)
     host.catch_up()
-    assert {c.n_inspections for c in (*containers, starting)} == {1} and unlabeled.n_inspections == 0
+    assert {c.n_inspections for c in (*containers, starting, unlabeled)} == {1}
+
+
+def test_settings_of_registrator_are_translated(host):
+    equivalents = {"SERVICE_NAME=legacy": "rollcall.service=legacy",
+                   "SERVICE_80_NAME=www": "rollcall.service=www and rollcall.port=80",
+                   "SERVICE_90_NAME=admin": "rollcall.port.admin=90",
+                   "SERVICE_80_CHECK_HTTP=/up": "rollcall.check=http://:80/up",
+                   "SERVICE_IGNORE=1": "rollcall.ignore=true"}
+    others = ["SERVICE_90_IGNORE=1", "SERVICE_PASSWORD=secret"]
+    host.engine.run("legacy", {"SERVICE_TAGS": "a,b"}, environment=[*equivalents, *others])
+    converted = host.engine.run("converted", WEB, environment=["SERVICE_NAME=web"])
+    host.engine.history.clear()
+    host.start_agent()
+    host.agent.wait_log("rollcall.tags")
+    host.wait_served(converted)
+    for log in (host.agent.log(), host.server.cli("agent", "--dry-run", "--engine", host.engine.path).stderr):
+        assert re.findall(r'set the label ([^"\n]*)', log) == [*equivalents.values(), "rollcall.tags=a,b"]
+    assert listed(host.server, "legacy") == []
 
 
 def test_dry_run(host):

@@ -7,6 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "agent/container/registrator.h"
 #include "agent/manifest.h"
 #include "base/backoff.h"
 #include "base/hash.h"
@@ -336,7 +337,8 @@ static void apply_running(struct container *c, const struct inspection *i)
 static bool apply(struct container *c, const struct inspection *i)
 {
     c->state = api_read_state(i->container);
-    if (!labels_are_relevant(object_child(i->container, "Config", "Labels"), c->table->options.compose))
+    json_t *labels = object_child(i->container, "Config", "Labels");
+    if (!labels_are_relevant(labels, c->table->options.compose) && !registrator_is_used(i->container))
         return false;
     c->inspected_ms = clock_mono_ms();
     c->retry_ms = 0;

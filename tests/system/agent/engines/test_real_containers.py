@@ -93,6 +93,12 @@ def test_labels_of_an_image_need_an_option(host):
     host.wait_served(db, name="db")
 
 
+def test_a_variable_of_registrator_is_translated(host):
+    host.start_container("old", "-e SERVICE_NAME=legacy")
+    wait_log(host, "old", "rollcall.service=legacy")
+    assert "rollcall.service=legacy" in host.rollcall("agent", "--dry-run")
+
+
 # ── addresses ──
 
 def test_a_published_port_is_reachable_from_another_host(host):
