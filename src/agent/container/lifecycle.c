@@ -1,5 +1,6 @@
 /* The port is probed only while there is doubt: until it first accepts a connection, after a stop signal that the
- * container has survived, while the engine is away, and while a better port may yet open. An idle container costs nothing. */
+ * container has survived, while the engine is away, and while a better port may yet open. An idle container
+ * costs nothing. */
 #include "agent/container/lifecycle.h"
 
 #include "base/minmax.h"

@@ -62,8 +62,10 @@ static void advise(struct advice *a, char *setting)
         name++;
     for (const struct equivalent *row = equivalents; row < equivalents + ARRAY_LEN(equivalents); row++) {
         const char *value = ascii_after_prefix(name, row->name);
+        if (value == NULL || *value == '\0')
+            continue;
         bool ignores_one_port = port != 0 && strcmp(row->name, "IGNORE=") == 0;
-        if (value == NULL || *value == '\0' || ignores_one_port || json_object_get(a->labels, row->label) != NULL)
+        if (ignores_one_port || json_object_get(a->labels, row->label) != NULL)
             continue;
         buf_printf(a->warnings, "registrator's %.*s is ignored; set the label ", (int)strcspn(setting, "="), setting);
         write_labels(a, row, (unsigned)port, row->value != NULL ? row->value : value);

@@ -1,4 +1,4 @@
-/* Tells the users of registrator which labels replace its SERVICE_ settings. The agent does not obey those, because any
+/* Names the labels that replace registrator's SERVICE_ settings. The agent does not obey those, because any
  * image could set them, and many applications use SERVICE_NAME for another purpose. */
 #ifndef AGENT_CONTAINER_REGISTRATOR_H
 #define AGENT_CONTAINER_REGISTRATOR_H
