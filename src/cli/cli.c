@@ -104,16 +104,21 @@ static int call_with_retries(struct cli *cli, struct client *c, const char *cons
     }
 }
 
-int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_type type, struct reply *out)
+int cli_request_unchecked(struct cli *cli, const char *const *argv, size_t n, struct reply *out)
 {
     struct client c;
     struct err e = {.code = 0};
     client_init(&c, &cli->client);
     int rc = call_with_retries(cli, &c, argv, n, out, &e);
     client_close(&c);
-    if (rc != 0)
-        return cli_fail_err(&e);
-    int status = check_reply(argv[0], out);
+    return rc != 0 ? cli_fail_err(&e) : CLI_OK;
+}
+
+int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_type type, struct reply *out)
+{
+    int status = cli_request_unchecked(cli, argv, n, out);
+    if (status == CLI_OK)
+        status = check_reply(argv[0], out);
     if (status != CLI_OK)
         return status;
     return cli_expect(out, type, 0);

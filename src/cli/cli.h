@@ -10,6 +10,8 @@ extern const struct cli_command cli_commands[]; /* terminated by an entry with a
 /* Connects, sends one request and disconnects. After an I/O error or an UNAVAILABLE reply, tries the other servers. On
  * CLI_OK, `out` has the given type, and the caller must free it. Any other status has been printed. */
 int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_type type, struct reply *out);
+/* Like cli_request, but `out` may have any type, or be an error reply, which is not printed. */
+int cli_request_unchecked(struct cli *cli, const char *const *argv, size_t n, struct reply *out);
 /* Sends `command`, with `service` unless that is NULL, on a new connection, for details that the caller can do without.
  * Prints no error: `out` is REPLY_NULL if the request fails, and may be an error reply. The caller frees it. */
 void cli_fetch_optional(const struct cli *cli, const char *command, const char *service, struct reply *out);

@@ -130,6 +130,7 @@ void server_tokens_update(struct server *s)
     t->current = next;
     t->is_outdated = false;
     modules_tokens(&s->modules, next);
+    access_track_usage(next, previous);
     access_tokens_free(previous);
     warn_if_no_token(s);
 }

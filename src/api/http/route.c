@@ -335,7 +335,9 @@ bool http_call_begin(struct http_call *call, struct http_server *server, struct 
     }
     if (request->token == NULL)
         request->token = http_param(call, "token");
-    if (!http_call_authorize(call))
+    bool is_allowed = http_call_authorize(call);
+    access_note_request(&call->access, call->server->time->mono_ms);
+    if (!is_allowed)
         return false;
     if (http_origin_reject(call))
         return false;

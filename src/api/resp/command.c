@@ -88,7 +88,7 @@ static const struct command table[] = {
      "[SECRETS | DIFF|APPLY <name> <text> [FORCE]]",
      "returns the shared settings, compares them with a text, or replaces them", command_shared},
     {"TOKEN", 2, 5, RIGHT_NONE, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
-     "LIST [HASHES] | CREATE|REPLACE <name> <hash> <rights> | REVOKE <name> [<hash>] | CLIENTS",
+     "LIST [HASHES|USAGE] | CREATE|REPLACE <name> <hash> <rights> | REVOKE <name> [<hash>] | CLIENTS",
      "lists, creates or revokes stored tokens; CLIENTS lists those that the first token locks out", command_token},
     {"PING", 1, 2, RIGHT_ANY, 0, "[message]", "returns PONG or the message", command_ping},
     {"AUTH", 2, 3, RIGHT_NONE, COMMAND_READS, "[name] <token>", "authenticates the connection", command_auth},

@@ -14,11 +14,26 @@
 
 /* ── TOKEN LIST ── */
 
+static void write_usage(struct writer *w, const struct command_server *s, const char *name)
+{
+    const struct token_usage *usage = access_usage(s->tokens, name);
+
+    writer_open_array(w, "clients");
+    if (usage != NULL) {
+        LIST_FOR_EACH (const struct token_use, use, &usage->uses, link) {
+            writer_open_map(w, NULL);
+            writer_text(w, "address", use->address);
+            writer_number(w, "idle_ms", s->time->mono_ms - use->last_ms);
+            writer_close_map(w);
+        }
+    }
+    writer_close_array(w);
+}
+
 static void write_stored(struct writer *w, const struct stored_token *t, bool shows_hash)
 {
     char text[TOKEN_RIGHTS_MAX + 1];
 
-    writer_open_map(w, NULL);
     writer_text(w, "name", t->name);
     writer_text(w, "source", "store");
     cstr_from_bytes(text, t->rights, t->rights_len);
@@ -29,39 +44,47 @@ static void write_stored(struct writer *w, const struct stored_token *t, bool sh
         cstr_from_bytes(text, t->hash, TOKEN_HASH_LEN);
         writer_text(w, "hash", text);
     }
-    writer_close_map(w);
 }
 
 static void write_configured(struct writer *w, const struct configured_token *t)
 {
-    writer_open_map(w, NULL);
     writer_text(w, "name", t->name);
     writer_text(w, "source", t->source);
     writer_text(w, "rights", t->rights);
     writer_bool(w, "revoked", false);
     writer_null(w, "time_us");
-    writer_close_map(w);
 }
 
-/* TOKEN LIST [HASHES]: lists the stored tokens, and then this server's configured ones. Those never have a hash,
+/* TOKEN LIST [HASHES|USAGE]: lists the stored tokens, and then this server's configured ones. Those never have a hash,
  * because an operator may have chosen a weak secret. */
 static enum command_outcome list(struct command_call *call)
 {
     struct resp_backend backend;
     bool shows_hashes = call->argc == 3 && command_is(&call->argv[2], "HASHES");
+    bool shows_usage = call->argc == 3 && command_is(&call->argv[2], "USAGE");
 
-    if (call->argc > 2 && !shows_hashes)
-        return command_bad_arg(call, 2, "HASHES, as the last argument");
+    if (call->argc > 2 && !shows_hashes && !shows_usage)
+        return command_bad_arg(call, 2, "HASHES or USAGE, as the last argument");
     struct writer *w = resp_backend_init(&backend, &call->reply);
     writer_open_array(w, NULL);
     uint64_t cursor = 0;
     const struct stored_token *stored;
-    while ((stored = registry_next_token(call->server->registry, &cursor)) != NULL)
+    while ((stored = registry_next_token(call->server->registry, &cursor)) != NULL) {
+        writer_open_map(w, NULL);
         write_stored(w, stored, shows_hashes);
+        if (shows_usage)
+            write_usage(w, call->server, stored->name);
+        writer_close_map(w);
+    }
     size_t index = 0;
     struct configured_token configured;
-    while (access_next_configured(call->server->tokens, &index, &configured))
+    while (access_next_configured(call->server->tokens, &index, &configured)) {
+        writer_open_map(w, NULL);
         write_configured(w, &configured);
+        if (shows_usage)
+            write_usage(w, call->server, configured.name);
+        writer_close_map(w);
+    }
     writer_close_array(w);
     return COMMAND_REPLIED;
 }

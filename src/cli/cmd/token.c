@@ -2,6 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/duration.h"
 #include "base/xalloc.h"
 #include "model/access/access.h"
 #include "cli/cmd/table.h"
@@ -40,8 +41,18 @@ static int compare_by_name(const void *a, const void *b)
     return strcmp(reply_field_text(a, "source", ""), reply_field_text(b, "source", ""));
 }
 
+static const char *last_used(const struct reply *token, char out[DURATION_TEXT_MAX])
+{
+    const struct reply *clients = reply_field_list(token, "clients");
+    if (clients->n == 0)
+        return "-";
+    int64_t idle_ms = reply_field_number(&clients->items[clients->n - 1], "idle_ms", 0);
+    return idle_ms < 1000 ? "now" : duration_format_approx(screen_whole_seconds_ms(idle_ms), out);
+}
+
 static void add_row(struct screen_table *table, const struct reply *token)
 {
+    char idle[DURATION_TEXT_MAX];
     struct buf changed = {0};
     if (is_stored(token))
         screen_time(&changed, reply_field_number(token, "time_us", 0), true);
@@ -50,6 +61,7 @@ static void add_row(struct screen_table *table, const struct reply *token)
     screen_cell(table, reply_field_text(token, "name", "?"));
     screen_cell(table, reply_field_text(token, "source", "?"));
     screen_cell(table, buf_cstr(&changed));
+    screen_cell(table, last_used(token, idle));
     screen_cell(table, reply_field_is_true(token, "revoked") ? "(revoked)" : reply_field_text(token, "rights", "?"));
     buf_fini(&changed);
 }
@@ -58,7 +70,11 @@ static int list(struct cli *cli)
 {
     struct reply tokens;
     struct buf out = {0};
-    int status = fetch_list(cli, &tokens);
+    int status = cli_request_unchecked(cli, (const char *const[]){"TOKEN", "LIST", "USAGE"}, 3, &tokens);
+    if (status == CLI_OK && tokens.type != REPLY_LIST) { /* The server may be of release 1.0, or the reply too large. */
+        reply_fini(&tokens);
+        status = fetch_list(cli, &tokens);
+    }
     if (status != CLI_OK)
         return status;
     if (tokens.n > 0)
@@ -69,7 +85,8 @@ static int list(struct cli *cli)
         buf_puts(&out, "no tokens\n");
     } else {
         struct screen_table table;
-        screen_table_begin(&table, (const char *const[]){"NAME", "SOURCE", "CHANGED", "RIGHTS", NULL}, false);
+        screen_table_begin(&table, (const char *const[]){"NAME", "SOURCE", "CHANGED", "LAST USED", "RIGHTS", NULL},
+                           false);
         for (size_t i = 0; i < tokens.n; i++)
             add_row(&table, &tokens.items[i]);
         screen_table_end(&table, &out);

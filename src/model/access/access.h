@@ -16,6 +16,7 @@
 #include <stddef.h>
 
 #include "base/err.h"
+#include "model/access/usage.h"
 #include "model/registry/quota/quota.h"
 #include "model/registry/store.h"
 #include "model/registry/token/token.h"
@@ -68,6 +69,13 @@ enum access_fallback {
  * Returns 0 or ERR_NOMEM. */
 int access_tokens_merge(const struct access_tokens *configured, const struct registry *r, enum access_fallback fallback,
                         struct access_tokens **out) MUST_CHECK;
+/* Makes a new set record the usage of its tokens, and takes over that of the same names from `previous`, whose clients
+ * must have moved to `t`. Either set may be NULL. A token for which memory runs out records nothing. */
+void access_track_usage(struct access_tokens *t, struct access_tokens *previous);
+/* Returns the usage of a token name, or NULL. `t` may be NULL. */
+const struct token_usage *access_usage(const struct access_tokens *t, const char *name);
+/* Records a request in the usage of the client's token, if it has presented one. */
+void access_note_request(const struct access_client *c, uint64_t mono_ms);
 /* Returns whether a client can authenticate with any secret. `t` may be NULL. */
 bool access_has_tokens(const struct access_tokens *t);
 

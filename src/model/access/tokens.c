@@ -36,11 +36,13 @@ struct access_token {
     struct quota quota;
     struct pattern *patterns;
     size_t n;
+    struct token_usage *usage; /* in the set's map, or NULL */
 };
 
 struct access_tokens {
     struct access_token *list; /* sorted by compare_tokens */
     size_t n, cap;
+    struct map usage; /* each struct token_usage; the only part that changes */
 };
 
 static const struct quota default_quota = {.storage_bytes = QUOTA_STORAGE_DEFAULT, .bytes_per_s = QUOTA_RATE_DEFAULT};
@@ -425,8 +427,29 @@ void access_tokens_free(struct access_tokens *t)
         return;
     for (size_t i = 0; i < t->n; i++)
         token_fini(&t->list[i]);
+    usage_free_all(&t->usage);
     free(t->list);
     free(t);
+}
+
+void access_track_usage(struct access_tokens *t, struct access_tokens *previous)
+{
+    if (t == NULL || map_init(&t->usage) != 0)
+        return;
+    for (size_t i = 0; i < t->n; i++)
+        if (t->list[i].source != SOURCE_ANONYMOUS)
+            t->list[i].usage = usage_keep(&t->usage, previous != NULL ? &previous->usage : NULL, t->list[i].name);
+}
+
+const struct token_usage *access_usage(const struct access_tokens *t, const char *name)
+{
+    return t != NULL ? usage_find(&t->usage, name) : NULL;
+}
+
+void access_note_request(const struct access_client *c, uint64_t mono_ms)
+{
+    if (c->token != NULL && c->token->usage != NULL)
+        usage_note(c->token->usage, c->address, mono_ms);
 }
 
 bool access_has_tokens(const struct access_tokens *t)

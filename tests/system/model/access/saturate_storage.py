@@ -1,8 +1,11 @@
 """Saturates what writers store. The anonymous rights serve as a writer with small quotas."""
 
-from access_fixture import connect
+import socket
+
+from access_fixture import connect, secret
+from listing import pairs
 from quota_fixture import LARGE, dotted_tags, until_refused
-from resp_client import Error
+from resp_client import Error, encode
 from saturation import saturates
 from waiting import wait_until
 
@@ -95,4 +98,21 @@ def fill_etcd_history(s):
         assert "write rate quota" in until_refused(lambda i: register_large(c, i + 1), 30)[1]
         assert "write rate quota" in until_refused(lambda i: c.call("DRAIN", "greedy", "a", *["OFF"][:i % 2]), 30)[1]
     wait_until(is_compacted, what="the leader has compacted etcd")
+    yield
+
+
+@saturates("Addresses that have used a token")
+def fill_token_usage(s):
+    def addresses(name):
+        with connect(s, "admin") as c:
+            tokens = {t["name"]: t for t in map(pairs, c.call("TOKEN", "LIST", "USAGE"))}
+        return [pairs(client)["address"] for client in tokens[name]["clients"]]
+
+    connect(s, "reader").close()
+    sources = [f"127.1.{i // 250}.{i % 250 + 1}" for i in range(2050)]
+    for source in sources:
+        with socket.create_connection((s.registry_host, s.registry_port), source_address=(source, 0)) as c:
+            c.sendall(encode("AUTH", secret("greedy")))
+            assert c.recv(99) == b"+OK\r\n"
+    assert addresses("greedy") == sources[2:] and addresses("reader") == ["127.0.0.1"]
     yield

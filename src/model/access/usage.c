@@ -1,0 +1,83 @@
+/* See usage.h. The hashes need no secret seed: admins choose the names, and a name has few addresses. */
+#include "model/access/usage.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+
+struct token_usage *usage_find(const struct map *all, const char *name)
+{
+    if (all == NULL || all->len == 0)
+        return NULL;
+    MAP_FOR_EACH_HASH (struct token_usage, u, all, node, hash_text(name, 0))
+        if (strcmp(u->name, name) == 0)
+            return u;
+    return NULL;
+}
+
+struct token_usage *usage_keep(struct map *all, struct map *previous, const char *name)
+{
+    struct token_usage *u = usage_find(all, name);
+    if (u != NULL)
+        return u;
+    u = usage_find(previous, name);
+    if (u != NULL) {
+        map_remove(previous, &u->node);
+    } else {
+        u = malloc(sizeof(*u) + strlen(name) + 1);
+        if (u == NULL || map_init(&u->by_address) != 0) {
+            free(u);
+            return NULL;
+        }
+        list_init(&u->uses);
+        strcpy(u->name, name);
+    }
+    map_insert(all, &u->node, hash_text(name, 0));
+    return u;
+}
+
+static void forget(struct token_usage *u, struct token_use *use)
+{
+    map_remove(&u->by_address, &use->node);
+    list_remove(&use->link);
+    free(use);
+}
+
+void usage_free_all(struct map *all)
+{
+    MAP_FOR_EACH_SAFE (struct token_usage, u, all, node) {
+        LIST_WHILE_FIRST (struct token_use, use, &u->uses, link)
+            forget(u, use);
+        map_fini(&u->by_address);
+        free(u);
+    }
+    map_fini(all);
+}
+
+static struct token_use *find_or_add(struct token_usage *u, const char *address)
+{
+    uint64_t hash = hash_text(address, 0);
+    MAP_FOR_EACH_HASH (struct token_use, use, &u->by_address, node, hash)
+        if (strcmp(use->address, address) == 0)
+            return use;
+    if (u->by_address.len == USAGE_ADDRESSES_MAX)
+        forget(u, CONTAINER_OF(u->uses.next, struct token_use, link));
+    struct token_use *added = malloc(sizeof(*added));
+    if (added == NULL)
+        return NULL;
+    strcpy(added->address, address);
+    list_init(&added->link);
+    map_insert(&u->by_address, &added->node, hash);
+    return added;
+}
+
+void usage_note(struct token_usage *u, const char *address, uint64_t mono_ms)
+{
+    struct token_use *use = find_or_add(u, address);
+    if (use == NULL)
+        return;
+    use->last_ms = mono_ms;
+    list_remove(&use->link);
+    list_push(&u->uses, &use->link);
+}

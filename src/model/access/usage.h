@@ -1,0 +1,36 @@
+/* The addresses that have used each token name at this server, and when. Control thread only. */
+#ifndef MODEL_ACCESS_USAGE_H
+#define MODEL_ACCESS_USAGE_H
+
+#include <netinet/in.h>
+
+#include "base/list.h"
+#include "base/map.h"
+
+#define USAGE_ADDRESSES_MAX 2048 /* For each name. A further address replaces the longest idle one. */
+
+struct token_use {
+    struct map_node node;
+    struct list link;
+    uint64_t last_ms; /* on the monotonic clock */
+    char address[INET6_ADDRSTRLEN];
+};
+
+struct token_usage {
+    struct map_node node;
+    struct map by_address;
+    struct list uses; /* Each struct token_use, the longest idle first. */
+    char name[];
+};
+
+/* Returns the usage of a name in the map `all`, or NULL. */
+struct token_usage *usage_find(const struct map *all, const char *name);
+/* Returns the usage of a name in `all`. A missing one is moved there from `previous`, which may be NULL, or else
+ * created. Returns NULL if out of memory. */
+struct token_usage *usage_keep(struct map *all, struct map *previous, const char *name);
+/* Frees the map, which may be zeroed, and its entries. */
+void usage_free_all(struct map *all);
+/* Records a request from `address`, unless memory runs out. */
+void usage_note(struct token_usage *u, const char *address, uint64_t mono_ms);
+
+#endif
