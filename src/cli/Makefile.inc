@@ -100,6 +100,7 @@ libcli_a_SOURCES = \
 	src/cli/token/create.c \
 	src/cli/token/file.c \
 	src/cli/token/file.h \
+	src/cli/token/remains.c \
 	src/cli/token/token.h
 # `rollcall` does not link libsys.a, which needs the event loop.
 libcli_a_SOURCES += src/platform/sys/sd_notify.c

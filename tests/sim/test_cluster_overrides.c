@@ -273,7 +273,7 @@ static void simultaneous_changes_of_different_fields_both_apply(void)
     const struct override_client *priority = send_request(node(1), "instance/web/x", "priority");
     run_for(SECOND);
     expect(weight->code == 0 && priority->code == 0);
-    expect(strcmp(stored_at("instance/web/x", etcd()->revision), "weight 1\npriority 2\n") == 0);
+    expect(strcmp(stored_at("instance/web/x", etcd()->revision), "weight 1\npriority 2\ntoken ops\n") == 0);
     expect_everywhere(1);
     finish();
 }

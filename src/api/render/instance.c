@@ -151,7 +151,7 @@ static void write_rare_fields(struct writer *w, const struct render_context *con
         writer_number(w, "override_weight", instance_weight(i));
         writer_number(w, "override_priority", instance_priority(i));
     }
-    if (i->drains == DRAIN_STOPPING)
+    if ((i->drains & DRAIN_KINDS) == DRAIN_STOPPING)
         writer_bool(w, "stopping", true);
     if (i->is_host_drained)
         writer_text(w, "host_drain", instance_drain_reason(i));

@@ -11,6 +11,7 @@ libresp_a_SOURCES = \
 	src/api/resp/command_private.h \
 	src/api/resp/command_read.c \
 	src/api/resp/command_reply.c \
+	src/api/resp/command_remains.c \
 	src/api/resp/command_shared.c \
 	src/api/resp/command_token.c \
 	src/api/resp/command_watch.c \

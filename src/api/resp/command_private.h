@@ -32,6 +32,8 @@ command_handler command_notify;
 command_handler command_shared;
 /* command_token.c */
 command_handler command_token;
+/* command_remains.c */
+command_handler command_token_remains;
 /* command_flush.c */
 command_handler command_flush;
 /* command_help.c */

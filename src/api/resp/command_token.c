@@ -264,5 +264,8 @@ enum command_outcome command_token(struct command_call *call)
         return COMMAND_REPLIED;
     if (command_is(&call->argv[1], "LIST"))
         return list(call);
-    return command_bad_arg(call, 1, "LIST, CREATE name hash rights, REPLACE name hash rights, REVOKE name or CLIENTS");
+    if (is_form(call, "REMAINS", 3, 3))
+        return command_token_remains(call);
+    return command_bad_arg(
+        call, 1, "LIST, CREATE name hash rights, REPLACE name hash rights, REVOKE name, REMAINS name or CLIENTS");
 }

@@ -200,8 +200,8 @@ enum command_outcome command_renew(struct command_call *call)
     return COMMAND_EVENT;
 }
 
-/* DEREGISTER <service> <id> [HOLD duration | CRASHED] [HOLDER name]: prepares the event. HOLD blocks re-registration
- * of the ID for that time. CRASHED makes the removal a failure. */
+/* DEREGISTER <service> <id> [HOLD duration | CRASHED | RELEASE] [HOLDER name]: prepares the event. HOLD blocks
+ * re-registration of the ID for that time, and RELEASE only ends such a block. CRASHED makes the removal a failure. */
 enum command_outcome command_deregister(struct command_call *call)
 {
     uint64_t hold_max_ms = call->server->options->lease_max_ms;
@@ -210,6 +210,10 @@ enum command_outcome command_deregister(struct command_call *call)
 
     init_event(call, EVENT_DEREGISTER);
     size_t argc = take_holder(call);
+    if (argc == 4 && command_is(&call->argv[3], "RELEASE")) {
+        call->event.u.deregister.ends_hold = true;
+        return command_authorize(call, RIGHT_ADMIN, NULL) ? COMMAND_EVENT : COMMAND_REPLIED;
+    }
     bool has_crashed = argc > 3 && command_is(&call->argv[3], "CRASHED");
     if (has_crashed && argc > 4)
         return command_fail(call, ERR_BADARG, "argument 4: CRASHED takes no value");
@@ -288,7 +292,7 @@ enum command_outcome command_override(struct command_call *call)
     if (call->argc <= 2)
         return list_overrides(call);
     q.is_forced = call->argc >= FORCED_ARGS_MIN && command_is(&call->argv[call->argc - 1], "FORCE");
-    /* A forced override counts towards no token's share, so it needs the right to write all services. */
+    /* No token's share limits a forced override, so it needs the right to write all services. */
     if (!command_authorize(call, RIGHT_WRITE, q.is_forced ? NULL : call->argv[1].text))
         return COMMAND_REPLIED;
     size_t argc = q.is_forced ? call->argc - 1 : call->argc;

@@ -278,7 +278,7 @@ const struct cli_command cli_commands[] = {
     },
     {
         .name = "token",
-        .usage = "create [OPTIONS] NAME RIGHTS... | list | revoke NAME",
+        .usage = "create [OPTIONS] NAME RIGHTS... | list | revoke [--purge] NAME",
         .summary = "create, list or revoke access tokens",
         .details = "RIGHTS are read=SERVICES, write=SERVICES or admin. SERVICES is a list of names or prefixes, such\n"
                    "as 'web,api-*'. Changes take effect at all nodes within a second.\n"

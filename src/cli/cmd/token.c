@@ -1,6 +1,7 @@
 /* rollcall token: creates, lists and revokes tokens. */
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/duration.h"
 #include "base/xalloc.h"
@@ -11,11 +12,12 @@
 #include "client/cmdline/synonyms.h"
 #include "cli/token/token.h"
 
-enum { KEY_OUTPUT = 1, KEY_REPLACE, KEY_YES, KEY_FILE };
+enum { KEY_OUTPUT = 1, KEY_REPLACE, KEY_YES, KEY_FILE, KEY_PURGE };
 
 const struct arg_row token_options[] = {
     {KEY_OUTPUT, 'o', "output", "FILE", "create: keep the token in FILE; the command can then be repeated"},
     {KEY_REPLACE, 0, "replace", NULL, "create: give an existing name a new secret, and end the old one"},
+    {KEY_PURGE, 0, "purge", NULL, "revoke: also remove what the token has left behind, such as permanent instances"},
     {KEY_YES, 'y', "yes", NULL, "do not ask for confirmation"},
     {KEY_FILE, 0, "file", "FILE", "create: add the token to a server's token file, without asking the server"},
     {0, 0, NULL, NULL, NULL},
@@ -147,18 +149,28 @@ static int confirm_last_admin(const struct token_args *args, const struct name_f
     return token_confirm(args);
 }
 
-static int print_revoked(const struct cli *cli, const char *name)
+/* Reports the revocation. Unless the name is still in use, it also handles what the token has left behind. */
+static int finish_revocation(struct cli *cli, const struct token_args *args, bool is_in_use)
 {
-    struct buf out = {0};
-    if (cli->is_json) {
-        struct json j = json_line(&out);
-        json_text(&j, "event", "token_revoked");
-        json_text(&j, "name", name);
-        json_line_end(&j);
-    } else {
-        buf_printf(&out, "revoked %s\n", name);
-    }
-    return cli_print(&out);
+    struct buf text = {0}, line = {0};
+    struct json j = json_line(&line);
+    if (!cli->is_json)
+        buf_printf(&text, "revoked %s\n", args->name);
+    int status = cli_print(&text);
+    json_text(&j, "event", "token_revoked");
+    json_text(&j, "name", args->name);
+    if (args->purges)
+        sleep(1); /* Another node may accept the token for that long. */
+    json_open(&j, "remains", '[');
+    if (status == CLI_OK)
+        status = is_in_use ? fail_configured(args->name) : token_handle_remains(cli, args, &j);
+    json_close(&j, ']');
+    json_bool(&j, "purged", args->purges && status == CLI_OK);
+    json_line_end(&j);
+    if (!cli->is_json)
+        buf_reset(&line);
+    int print_status = cli_print(&line);
+    return status != CLI_OK ? status : print_status;
 }
 
 static int revoke_stored(struct cli *cli, const struct token_args *args)
@@ -179,8 +191,7 @@ static int revoke_stored(struct cli *cli, const struct token_args *args)
     if (status != CLI_OK)
         return status;
     reply_fini(&reply);
-    status = print_revoked(cli, args->name);
-    return facts.is_configured ? fail_configured(args->name) : status;
+    return finish_revocation(cli, args, facts.is_configured);
 }
 
 /* ── create ── */
@@ -237,6 +248,8 @@ static void parse_options(struct cli *cli, struct args *a, struct token_args *ou
             out->file = a->value;
         else if (option->key == KEY_REPLACE)
             out->replaces = true;
+        else if (option->key == KEY_PURGE)
+            out->purges = true;
         else
             out->is_confirmed = true;
 }
@@ -251,6 +264,8 @@ int cli_cmd_token(struct cli *cli, struct args *a)
     const char *operation = a->operands[0];
     if (a->n_operands > 1)
         args.name = a->operands[1];
+    if (args.purges && strcmp(operation, "revoke") != 0)
+        return cli_usage(cli, "--purge applies only to revoke");
     if (strcmp(operation, "create") == 0)
         return a->n_operands >= 3 ? create(cli, a, &args) : cli_usage(cli, "create needs a name and rights");
     if (args.file != NULL || args.output != NULL || args.replaces)

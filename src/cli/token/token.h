@@ -3,16 +3,19 @@
 #define CLI_TOKEN_TOKEN_H
 
 #include "cli/cli.h"
+#include "cli/json.h"
 
 struct token_args {
     const char *name;
     const char *rights; /* words that are separated by spaces */
     const char *file;   /* the token file of --file, or NULL to ask the server */
     const char *output; /* the file of --output, or NULL to print the secret */
-    bool is_confirmed, replaces;
+    bool is_confirmed, replaces, purges;
 };
 
 int token_create(struct cli *cli, const struct token_args *args);
+/* Lists what the revoked token has left behind, on stderr and in the open array of `j`. With --purge, removes it. */
+int token_handle_remains(struct cli *cli, const struct token_args *args, struct json *j);
 /* Asks on stderr whether to continue, and reads the answer from stdin. Returns CLI_OK for a yes, or with --yes. */
 int token_confirm(const struct token_args *args);
 

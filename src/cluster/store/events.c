@@ -94,6 +94,7 @@ static int queue_removal(struct cluster_store *s, const char *path, struct trans
 static int apply_block(struct cluster_store *s, struct key *k, const struct record *r, struct transaction *txn)
 {
     struct store_record block = {.service = r->service, .id = r->id, .hold_ms = 1, .reason = (uint8_t)txn->last.reason};
+    block.drains = r->drains;
     if (r->blocked_until_ms > s->ctx->wall_ms)
         block.hold_ms = r->blocked_until_ms - s->ctx->wall_ms;
     track_key(s, k, NULL, r->blocked_until_ms, txn);

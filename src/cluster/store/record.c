@@ -121,7 +121,7 @@ void record_write(const struct store_op *op, const char *owner, uint64_t wall_ms
         return;
     }
     const struct record_header block = {
-        .service = op->service, .in.id = op->id, .blocked_until_ms = wall_ms + op->hold_ms};
+        .service = op->service, .in.id = op->id, .drains = op->drains, .blocked_until_ms = wall_ms + op->hold_ms};
     fields_format(rows, N_ROWS, &block, out);
 }
 
@@ -205,9 +205,10 @@ int record_read(struct record_reader *r, const char *path, const char *value, si
     out->service = h.service;
     out->id = h.in.id;
     out->blocked_until_ms = h.blocked_until_ms;
-    if (h.blocked_until_ms != 0)
-        return 0;
-    return read_instance(r, &h, attributes, out, e);
+    if (h.blocked_until_ms == 0)
+        return read_instance(r, &h, attributes, out, e);
+    out->drains = h.drains & DRAIN_AUTHOR;
+    return 0;
 }
 
 void record_reader_fini(struct record_reader *r)

@@ -33,7 +33,7 @@ struct record {
     struct instance_spec *spec; /* The caller owns this reference. NULL for a re-registration block. */
     uint8_t state;              /* enum instance_state */
     const char *health_reason;  /* Untrusted message of the failing health check, or NULL if unknown. */
-    uint8_t drains;             /* enum drain */
+    uint32_t drains;            /* enum drain */
     bool has_passed;
     uint64_t blocked_until_ms;
 };

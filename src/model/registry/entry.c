@@ -211,6 +211,14 @@ void entry_set_block(struct entry *e, uint64_t end_ms)
     charge_block(e, end_ms != 0);
 }
 
+void registry_each_hold(const struct registry *r, uint32_t author, uint64_t now_ms,
+                        void (*each)(void *arg, const char *service, const char *id), void *arg)
+{
+    MAP_FOR_EACH (const struct entry, e, &r->instances, pub.node)
+        if (!entry_is_registered(e) && e->pub.deadline_ms > now_ms && e->pub.hold_author == author)
+            each(arg, e->pub.service->name, e->folded);
+}
+
 void entry_release_expired_block(struct entry *e, uint64_t now_ms)
 {
     if (e->pub.deadline_ms <= now_ms)

@@ -109,13 +109,14 @@ struct instance {
     uint64_t order : 47;              /* Registration sequence number, increasing along service->ordered. */
     enum instance_state state : 4;    /* STATE_NONE while not registered */
     enum instance_state overlaid : 4; /* The stored state under an overlay or a host drain, otherwise STATE_NONE. */
-    unsigned drains : 2;              /* enum drain */
     bool is_host_drained : 1, has_override : 1;
     bool has_passed : 1;          /* Has been healthy since it was registered or last in STATE_STARTING. */
     bool is_failed : 1;           /* Was served until its checks failed or its lease expired. */
     bool is_unresolved : 1;       /* Not served, because this node has no address for its host name. */
     bool has_refused_renewal : 1; /* See instance_take_refused_renewal. */
     bool is_silent : 1;           /* Repeats spec_is_silent. */
+    uint32_t drains;              /* enum drain */
+    uint32_t hold_author;         /* While HOLD blocks the ID: see drain_author. */
 };
 
 static inline uint16_t instance_n_checks(const struct instance *i) /* Counts the health checks in i->checks. */

@@ -108,6 +108,7 @@ struct event {
         struct {
             uint64_t hold_ms;
             bool has_crashed;
+            bool ends_hold; /* Removes no instance, but only a re-registration block. */
         } deregister;
         struct {
             bool off; /* Ends both kinds of drain. */
@@ -273,6 +274,10 @@ struct instance *registry_instance(const struct service *s, const char *id);
 struct instance *registry_find(const struct registry *r, const char *service, const char *id);
 /* Iterates over services in order of creation: pass NULL for the first; returns NULL after the last. */
 struct service *registry_each(const struct registry *r, const struct service *after);
+
+/* Calls `each` for every ID that is blocked by a HOLD of this author (drain_author). It scans all instances. */
+void registry_each_hold(const struct registry *r, uint32_t author, uint64_t now_ms,
+                        void (*each)(void *arg, const char *service, const char *id), void *arg);
 
 /* Returns the setting after *cursor, which starts at 0, in order of creation, or NULL at the end. The cursor stays
  * valid while the registry changes. The result is valid until the next step. */

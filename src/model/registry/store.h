@@ -101,16 +101,33 @@ static inline const char *nodes_own_host(const struct node_list *nodes)
 }
 
 /* Why an instance is drained. A member named `drains` holds a set of these bits, and the stores hold it as a number.
- * Release 1.0 reads any number but 0 as DRAIN_PLAIN. */
+ * Release 1.0 reads any number but 0 as DRAIN_PLAIN, so the other bits can name the author: of the plain drain if there
+ * is one, and otherwise of the client's own. They are 0 if that is unknown. A re-registration block has only those. */
 enum drain {
     DRAIN_PLAIN = 1,    /* An operator wants that, until DRAIN OFF. */
     DRAIN_STOPPING = 2, /* Its client is stopping it. The next REGISTER ends that too. */
 };
 
-/* Returns the drains for a stored number, which may have been edited by hand. */
-static inline uint8_t drains_from_stored(uint64_t number)
+#define DRAIN_KINDS  UINT32_C(3)
+#define DRAIN_AUTHOR (~DRAIN_KINDS)
+
+/* Returns the bits that stand for a token's name, or 0 for "" or a client without a token. They are stored, so the hash
+ * function (FNV-1a) must not change. */
+static inline uint32_t drain_author(const char *token)
 {
-    return number <= (DRAIN_PLAIN | DRAIN_STOPPING) ? (uint8_t)number : DRAIN_PLAIN;
+    uint32_t hash = UINT32_C(2166136261);
+    if (token[0] == '\0' || strcmp(token, ACTOR_ANONYMOUS) == 0)
+        return 0;
+    for (; *token != '\0'; token++)
+        hash = (hash ^ (uint8_t)*token) * UINT32_C(16777619);
+    return (hash | UINT32_C(1) << 29) << 2;
+}
+
+/* Returns the drains for a stored number, which may have been edited by hand. */
+static inline uint32_t drains_from_stored(uint64_t number)
+{
+    bool has_author = number >> 31 == 1 && (number & DRAIN_KINDS) != 0;
+    return has_author || number <= DRAIN_KINDS ? (uint32_t)number : DRAIN_PLAIN;
 }
 
 struct store_op {
@@ -121,7 +138,7 @@ struct store_op {
     /* Set for STORE_PUT, STORE_STATE and STORE_HEALTH. The store takes a reference if it needs it after `submit`. */
     struct instance_spec *spec;
     uint8_t state;    /* enum instance_state */
-    uint8_t drains;   /* enum drain */
+    uint32_t drains;  /* enum drain */
     uint64_t hold_ms; /* For STORE_DELETE: how long to block re-registration of the ID, or 0. */
     /* An expiry or health change, which is retried until it commits. Standalone, it applies even if the write fails. */
     bool is_forced;
@@ -153,7 +170,7 @@ struct store_record {
     bool is_saved_health;
     const char *check_tags; /* For saved health: see spec_check_tags. */
     uint8_t state;
-    uint8_t drains; /* enum drain */
+    uint32_t drains; /* enum drain */
     /* Remaining time (> 0) of a re-registration block. A store without a clock returns the original duration. A cluster
      * store returns 1 for a block that has expired but is still stored. */
     uint64_t hold_ms;

@@ -12,7 +12,7 @@ struct sqlite_write {
     uint64_t ticket, revision, hold_ms;
     enum store_op_kind kind;
     uint8_t state;
-    uint8_t drains;    /* enum drain */
+    uint32_t drains;   /* enum drain */
     bool is_committed; /* The transaction succeeded. */
     bool is_read_only; /* It failed because the file is open for reading only. */
     bool is_forced;    /* The change takes effect even if the write fails, and is then retried. */

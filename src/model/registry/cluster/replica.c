@@ -172,6 +172,7 @@ static void remove_instance(struct registry *r, struct entry *e, const struct st
     if (entry_is_registered(e))
         entry_unregister(r, e, kind, now_ms, out);
     entry_set_block(e, block_end_ms);
+    e->pub.hold_author = rec->drains;
 }
 
 /* Counts another node's write towards the rate of the client that requested it, or else of the author whose

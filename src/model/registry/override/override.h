@@ -37,14 +37,14 @@ struct override {
     uint16_t weight, priority;
     enum answer_mode answer;
     char reason[OVERRIDE_REASON_MAX + 1];
-    char token[OVERRIDE_TOKEN_MAX + 1]; /* Name of the token towards whose share the override counts, or "". */
+    char token[OVERRIDE_TOKEN_MAX + 1]; /* The token that has last set it, and whose share it uses, or "". */
 };
 
 /* What a client asks for, unvalidated. A value that is NULL stays as it is. */
 struct override_request {
     const char *weight, *priority, *answer, *reason;
     bool is_off;    /* Deletes the override. */
-    bool is_forced; /* The target need not exist, and no token's share is used. For restoring a backup. */
+    bool is_forced; /* The target need not exist, and no token's share applies. For restoring a backup. */
 };
 
 /* ── format.c ── */

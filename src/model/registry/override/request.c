@@ -99,26 +99,19 @@ static bool has_used_share(const struct registry *r, const char *token, uint32_t
     return n_own >= fair_half(max, n_others);
 }
 
-/* Returns ERR_LIMIT if there is no room for `o` as a new override. */
-static int check_limits(const struct registry *r, const struct override *o, struct err *e)
+/* Returns ERR_LIMIT if there is no room for `o` as a new override. A token's share does not limit host drains and
+ * forced overrides, because they need the right to write all services. */
+static int check_limits(const struct registry *r, const struct override *o, bool is_forced, struct err *e)
 {
+    bool drains_host = o->target == OVERRIDE_HOST;
     uint32_t max = OVERRIDES_MAX;
-    if (o->target != OVERRIDE_HOST)
+    if (!drains_host)
         max -= OVERRIDES_RESERVED;
-    if (o->token[0] != '\0' && has_used_share(r, o->token, max))
+    if (!drains_host && !is_forced && o->token[0] != '\0' && has_used_share(r, o->token, max))
         return err_set(e, ERR_LIMIT, "token \"%s\" has used its share of the overrides; reset obsolete ones", o->token);
     if (r->settings.n_entries[SETTING_OVERRIDE] >= max)
         return err_set(e, ERR_LIMIT, "the limit of %u overrides is reached; reset those that are obsolete", max);
     return 0;
-}
-
-/* Counts the override towards the share of the client's token. Host drains and forced overrides have no share, because
- * they need the right to write all services. */
-static void charge_token(const struct event *ev, struct override *o)
-{
-    if (o->target == OVERRIDE_HOST || ev->u.override.is_forced)
-        return;
-    CSTR_COPY(o->token, actor_token(ev->actor));
 }
 
 /* Validates the request, and builds the setting to write. It points into `buffers`. */
@@ -130,7 +123,7 @@ static int read_request(const struct registry *r, const struct event *ev, struct
     int rc = override_parse(ev->service, ev->id, q, &o, e);
     if (rc != 0)
         return rc;
-    charge_token(ev, &o);
+    CSTR_COPY(o.token, actor_token(ev->actor));
     *out = override_encode(&o, buffers);
     if (q->is_off) {
         out->value = NULL;
@@ -143,7 +136,7 @@ static int read_request(const struct registry *r, const struct event *ev, struct
     if (!q->is_forced)
         rc = check_target(r, ev, &o, e);
     if (rc == 0 && !q->is_off)
-        rc = check_limits(r, &o, e);
+        rc = check_limits(r, &o, q->is_forced, e);
     return rc;
 }
 

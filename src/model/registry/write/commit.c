@@ -192,8 +192,14 @@ void delete_apply(struct registry *r, struct op *op, const struct store_update *
         static_row_deleted(e);
         return;
     }
+    if (op->ends_hold) {
+        entry_set_block(e, 0);
+        reply_ok(r, out, op->request)->u.reply.removed = true;
+        return;
+    }
     revision_advance(r, update->revision);
     entry_unregister(r, e, kind, now_ms, out);
+    e->pub.hold_author = op->drains;
     if (op->hold_ms > 0)
         entry_set_block(e, now_ms + op->hold_ms);
     if (kind == CHANGE_EXPIRED)

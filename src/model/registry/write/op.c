@@ -52,7 +52,7 @@ void op_clear(struct registry *r, struct op *op)
     op->report.note = op->report.check = NULL;
     op->binding = NULL;
     op->request = op->hold_ms = 0;
-    op->has_crashed = false;
+    op->has_crashed = op->ends_hold = false;
     op->requested_drain = 0;
     op->actor.token[0] = '\0';
 }
@@ -89,13 +89,24 @@ struct op *op_find(const struct registry *r, uint64_t ticket)
     return NULL;
 }
 
-uint8_t op_resulting_drains(const struct op *op)
+/* Returns the drains after a DRAIN that starts one. A drain that two tokens have requested has no author. */
+static uint32_t with_requested_drain(const struct op *op, uint32_t drains)
 {
-    uint8_t drains = op->entry->pub.drains;
+    uint32_t author = drain_author(op->actor.token);
+    if (op->requested_drain == DRAIN_STOPPING && (drains & DRAIN_PLAIN) != 0)
+        return drains | DRAIN_STOPPING;
+    if ((drains & op->requested_drain) != 0 && (drains & DRAIN_AUTHOR) != author)
+        author = 0;
+    return (drains & DRAIN_KINDS) | op->requested_drain | author;
+}
+
+uint32_t op_resulting_drains(const struct op *op)
+{
+    uint32_t drains = op->entry->pub.drains;
     if (op->cause == OP_REGISTER && op->base == NULL)
-        return drains & ~DRAIN_STOPPING;
+        return (drains & DRAIN_PLAIN) != 0 ? drains & ~(uint32_t)DRAIN_STOPPING : 0;
     if (op->cause == OP_DRAIN)
-        return op->requested_drain == 0 ? 0 : drains | op->requested_drain;
+        return op->requested_drain == 0 ? 0 : with_requested_drain(op, drains);
     return drains;
 }
 

@@ -50,7 +50,7 @@ struct op {
     struct actor actor; /* Empty unless a client requested the operation. */
     uint64_t request;
     enum instance_state state; /* The state to write, together with drains. */
-    uint8_t drains;            /* enum drain */
+    uint32_t drains;           /* enum drain */
     bool is_leaving;           /* Counted in the service's n_leaving while in flight. */
     enum store_op_kind kind;   /* Set when the operation is sent to the store. */
     uint64_t ticket;
@@ -62,6 +62,7 @@ struct op {
     struct instance_spec *base;     /* For REGISTER: see struct event. Holds a reference. */
     uint64_t hold_ms;               /* For DEREGISTER: how long to block re-registration of the ID. */
     bool has_crashed;               /* For DEREGISTER: the removal is a failure. */
+    bool ends_hold;                 /* For DEREGISTER: see struct event. */
     uint8_t requested_drain;        /* For DRAIN: the one to start, or 0 for OFF. */
     char *holder;                   /* Owned. See struct event. */
     struct check_report report;     /* For REPORT. Its strings are the next two. */
@@ -88,7 +89,7 @@ static inline bool op_is_internal(const struct op *op) /* Returns whether the re
 
 /* Returns the drains that the instance has once `op` is applied. A REGISTER comes from the successor of a stopping
  * client, unless it only amends the current spec. */
-uint8_t op_resulting_drains(const struct op *op);
+uint32_t op_resulting_drains(const struct op *op);
 /* Returns whether a request names a `holder` (or NULL) whose registration another client has replaced. */
 bool holder_is_superseded(const struct entry *e, const char *holder);
 

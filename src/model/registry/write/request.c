@@ -46,6 +46,7 @@ static int copy_arguments(struct op *op, const struct event *ev)
     if (ev->type == EVENT_DEREGISTER) {
         op->hold_ms = ev->u.deregister.hold_ms;
         op->has_crashed = ev->u.deregister.has_crashed;
+        op->ends_hold = ev->u.deregister.ends_hold;
     }
     if (ev->type == EVENT_DRAIN && !ev->u.drain.off)
         op->requested_drain = ev->holder != NULL ? DRAIN_STOPPING : DRAIN_PLAIN;

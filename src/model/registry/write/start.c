@@ -206,7 +206,10 @@ static int deregister_start(struct registry *r, struct op *op, uint64_t now_ms, 
     struct err x;
     if (static_check_write(r, op->entry, &x) != 0)
         return reject(r, op, &x, out);
-    if (entry_is_registered(op->entry)) {
+    bool is_registered = entry_is_registered(op->entry);
+    bool is_blocked = !is_registered && op->entry->pub.deadline_ms > now_ms;
+    if (op->ends_hold ? is_blocked : is_registered) {
+        op->drains = op->hold_ms > 0 ? drain_author(op->actor.token) : 0;
         op_persist(r, op, STORE_DELETE, out);
         return 0;
     }

@@ -38,8 +38,8 @@ COMMANDS = [
              "OVERRIDE payroll ANSWER all FORCE", "FLUSH", "FLUSH payroll", "FORGET a", "EXPLAIN pairoll",
              "SHARED", "SHARED SECRETS", "SHARED DIFF f [dns] FORCE", "SHARED APPLY f [dns] FORCE",
              "ALERTS DISMISS *"]),
-    (ADMIN, ["TOKEN LIST", "TOKEN LIST HASHES", "TOKEN LIST USAGE", "TOKEN CLIENTS",
-             f"TOKEN CREATE new {'1' * 64} admin",
+    (ADMIN, ["TOKEN LIST", "TOKEN LIST HASHES", "TOKEN LIST USAGE", "TOKEN CLIENTS", "TOKEN REMAINS old",
+             "DEREGISTER payroll x RELEASE", f"TOKEN CREATE new {'1' * 64} admin",
              f"TOKEN REPLACE new {'2' * 64} read=*", "TOKEN REVOKE new", f"TOKEN REVOKE old {'3' * 64}"]),
     (NODES, ["PEER 1 RENEW payroll a", "PEER 1 BY x RENEW payroll a", "NODE 1 a admin-secret"]),
 ]

@@ -387,7 +387,7 @@ static void token_gets_half_of_what_the_others_leave(void **state)
     restore_overrides("dev", 2249);
     assert_contains(run("set web b weight=2 by=dev"), "override_set");
     assert_contains(run("set web c weight=2 by=dev"), "token \"dev\" has used its share");
-    assert_contains(run("host 10.0.0.2 by=dev"), "host_drained host/10.0.0.2 \"\"");
+    assert_contains(run("host 10.0.0.2 by=dev"), "host_drained host/10.0.0.2 \"token dev");
     assert_contains(run("set web c weight=2"), "override_set");
 }
 
