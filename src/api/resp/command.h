@@ -132,8 +132,9 @@ struct command_call {
     /* Set for COMMAND_EVENT; points into argv. The caller assigns `request` (for PEER, it initially holds the peer's
      * request number), and calls command_event_release after core_event. */
     struct event event;
-    struct actor proxied_by; /* storage for event.actor of a PEER request */
-    struct dns_name domain;  /* set for COMMAND_FLUSH */
+    struct actor proxied_by;       /* storage for event.actor of a PEER request */
+    char own_host[KEEPER_MAX + 1]; /* storage for event.id of HOST @ADDRESS */
+    struct dns_name domain;        /* set for COMMAND_FLUSH */
 };
 
 enum command_outcome {

@@ -125,17 +125,27 @@ static bool names_external_node(const struct spec_input *in)
     return false;
 }
 
+static const struct node_list *nodes_of(const struct command_call *call)
+{
+    return call->server->cluster != NULL ? call->server->cluster->nodes : NULL;
+}
+
+/* Formats the client's TOKEN@HOST, and returns `out`. */
+static const char *own_host(const struct command_call *call, char out[KEEPER_MAX + 1])
+{
+    const struct access_client *client = &call->client->access;
+    const char *host = client->is_local ? nodes_own_host(nodes_of(call)) : client->address;
+    snprintf(out, KEEPER_MAX + 1, "%s@%s", access_name(client), host);
+    return out;
+}
+
 /* Returns the attribute KEEPER, or NULL unless a client that keeps renewing leaves its lease to the server. */
 static const char *keeper_of(const struct command_call *call, const struct spec_input *in, char out[KEEPER_MAX + 1])
 {
-    const struct access_client *client = &call->client->access;
     bool has_chosen_lease = in->ttl != NULL || in->session != NULL || in->lease_ms == 0;
     if (in->holder == NULL || has_chosen_lease)
         return NULL;
-    const struct node_list *nodes = call->server->cluster != NULL ? call->server->cluster->nodes : NULL;
-    const char *host = client->is_local ? nodes_own_host(nodes) : client->address;
-    snprintf(out, KEEPER_MAX + 1, "%s@%s", access_name(client), host);
-    return out;
+    return own_host(call, out);
 }
 
 /* REGISTER <service> <address> <port> [options]: builds the instance spec and returns COMMAND_EVENT, whose event holds
@@ -339,20 +349,51 @@ enum command_outcome command_agent(struct command_call *call)
     return command_start_listing(call, listing_of_agent(&context, call->argv[1].text));
 }
 
+static bool is_seen_at(const struct access_client *client, const char *address)
+{
+    return strcmp(address, client->address) == 0 || (client->is_local && host_is_loopback(address));
+}
+
+/* Returns the host that the client wants to drain or undrain, or NULL after an error reply. "@ADDRESS" stands for its
+ * own TOKEN@HOST. It must be the address that the server sees, because several hosts may share a translated one. */
+static const char *authorized_host(struct command_call *call)
+{
+    const struct access_client *client = &call->client->access;
+    const char *host = call->argv[1].text;
+    const char *own = own_host(call, call->own_host);
+    bool is_own = host[0] == '@' || strcmp(host, own) == 0;
+
+    if (!(is_own && access_may_write_some(client)) && !command_authorize(call, RIGHT_WRITE, NULL))
+        return NULL;
+    if (strchr(host, '@') != NULL && !nodes_may_use(nodes_of(call), FEATURE_OWN_HOST)) {
+        command_fail(call, ERR_BADARG, OWN_HOST_TOO_NEW);
+        return NULL;
+    }
+    if (host[0] == '@' && !is_seen_at(client, host + 1)) {
+        command_fail(call, ERR_BADARG,
+                     "the server sees this host as %s; if no other host with this token shares that address, "
+                     "use --host %s",
+                     client->address, own);
+        return NULL;
+    }
+    return is_own ? own : host;
+}
+
 /* HOST <address> [DRAIN [reason]|OFF]: lists the host's instances, or prepares the event that starts or ends its drain.
  * The registry stores a host drain as an override without a service. */
 enum command_outcome command_host(struct command_call *call)
 {
     if (call->argc == 2)
         return list_host(call);
-    if (!command_authorize(call, RIGHT_WRITE, NULL))
+    const char *host = authorized_host(call);
+    if (host == NULL)
         return COMMAND_REPLIED;
     bool is_off = call->argc == 3 && command_is(&call->argv[2], "OFF");
     if (!is_off && !command_is(&call->argv[2], "DRAIN"))
         return command_bad_arg(call, 2, "DRAIN, or OFF without a reason");
     call->event =
         (struct event){.type = EVENT_OVERRIDE,
-                       .id = call->argv[1].text,
+                       .id = host,
                        .actor = &call->client->access.actor,
                        .u.override = {.reason = call->argc > 3 ? call->argv[3].text : NULL, .is_off = is_off}};
     return COMMAND_EVENT;

@@ -9,12 +9,13 @@
 #include "cli/input/instance.h"
 #include "model/spec/spec.h"
 
-enum { KEY_OFF = 1, KEY_WAIT, KEY_HOST, KEY_REASON };
+enum { KEY_OFF = 1, KEY_WAIT, KEY_HOST, KEY_SELF, KEY_REASON };
 
 const struct arg_row drain_options[] = {
     {KEY_OFF, 0, "off", NULL, "stop draining and return the instance to service"},
     {KEY_WAIT, 'w', "wait", NULL, "wait until cached DNS responses have expired and the instance is safe to stop"},
     {KEY_HOST, 0, "host", "ADDRESS", "drain all instances on a host, including those that register later"},
+    {KEY_SELF, 0, "self", NULL, "drain this host's own instances, with the token that registers them"},
     {KEY_REASON, 0, "reason", "TEXT", "reason for draining the host"},
     {0, 0, NULL, NULL, NULL},
 };
@@ -23,7 +24,7 @@ struct drain_request {
     const char *host; /* NULL to drain the instance that the operands name */
     struct endpoint_operand host_buffer;
     const char *reason;
-    bool is_off, should_wait;
+    bool is_off, should_wait, is_self;
 };
 
 static void sleep_until(uint64_t deadline_ms)
@@ -47,10 +48,16 @@ static int parse_options(struct cli *cli, struct args *a, struct drain_request *
             request->should_wait = true;
         else if (option->key == KEY_REASON)
             request->reason = a->value;
+        else if (option->key == KEY_SELF)
+            request->is_self = true;
         else if (request->host == NULL)
             request->host = endpoint_host(a->value, &request->host_buffer);
         else
             return cli_usage(cli, "--host is given twice");
+    if (request->is_self && request->host != NULL)
+        return cli_usage(cli, "--self and --host cannot be combined");
+    if (request->is_self)
+        request->host = "self"; /* for messages */
     int status;
     if (request->host != NULL)
         status = cli_check_operands(cli, a, 0, 0);
@@ -64,7 +71,7 @@ static int parse_options(struct cli *cli, struct args *a, struct drain_request *
         return cli_usage(cli, "--off and --wait cannot be combined");
     bool drains_host = request->host != NULL && !request->is_off;
     if (request->reason != NULL && !drains_host)
-        return cli_usage(cli, "--reason requires --host and cannot be combined with --off");
+        return cli_usage(cli, "--reason requires --host or --self, and cannot be combined with --off");
     return CLI_OK;
 }
 
@@ -94,6 +101,28 @@ static int drain_host(struct cli *cli, const struct drain_request *request, stru
     return CLI_OK;
 }
 
+/* Like drain_host, for what this host has registered with its token. The request names the connection's address. */
+static int drain_self(struct cli *cli, const struct drain_request *request, struct reply *out)
+{
+    char host[1 + CLIENT_ADDRESS_MAX] = "@";
+    const char *const argv[] = {"HOST", host, request->is_off ? "OFF" : "DRAIN", request->reason};
+    struct client c;
+    struct err e;
+    client_init(&c, &cli->client);
+    if (client_open(&c, &e) != 0)
+        return cli_fail_err(&e);
+    client_local_address(&c, host + 1);
+    bool is_known = client_may_use(&c, FEATURE_OWN_HOST);
+    client_close(&c);
+    if (!is_known)
+        return cli_fail(CLI_REFUSED, "--self needs release 1.1 on all servers");
+    int status = cli_request(cli, argv, request->reason != NULL ? 4 : 3, REPLY_NUMBER, out);
+    if (status == CLI_OK && out->number == 0)
+        cli_fail(CLI_OK, "warning: this host %s with this token",
+                 request->is_off ? "was not drained" : "has no instances");
+    return status;
+}
+
 /* Prints the outcome of the command. `result` is the server's reply. After --off for a host, it is nonzero if the host
  * was drained. Otherwise it is the number of seconds until cached DNS responses have expired. */
 static void print_result(const struct cli *cli, const struct drain_request *request, long long result)
@@ -117,7 +146,9 @@ int cli_cmd_drain(struct cli *cli, struct args *a)
     int status = parse_options(cli, a, &request);
     if (status != CLI_OK)
         return status;
-    if (request.host != NULL)
+    if (request.is_self)
+        status = drain_self(cli, &request, &r);
+    else if (request.host != NULL)
         status = drain_host(cli, &request, &r);
     else
         status = drain_instance(cli, a, request.is_off, &r);

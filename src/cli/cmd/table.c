@@ -102,7 +102,7 @@ const struct cli_command cli_commands[] = {
     {
         .heading = "steer traffic",
         .name = "drain",
-        .usage = "[--off] [--wait] SERVICE ID | --host ADDRESS",
+        .usage = "[--off] [--wait] SERVICE ID | --host ADDRESS | --self",
         .summary = "remove an instance or host from DNS responses but keep it registered",
         .details = "Prints the number of seconds until all cached responses that contain the instance have "
                    "expired.\n" INSTANCE_DETAILS,

@@ -109,6 +109,7 @@ bool access_reload(struct access_client *c, const struct access_tokens *t);
 /* Returns whether the client has `right`. Only RIGHT_READ and RIGHT_WRITE use `service`, which is compared after
  * label_fold. A glob pattern requires the right to every service that it can match, and NULL is equivalent to "*". */
 bool access_allows(const struct access_client *c, enum access_right right, const char *service);
+bool access_may_write_some(const struct access_client *c);   /* The client may write at least one service. */
 bool access_is_authenticated(const struct access_client *c); /* The client has presented a valid token. */
 const char *access_name(const struct access_client *c);      /* the token's name, or "anonymous" */
 

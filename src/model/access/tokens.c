@@ -609,6 +609,14 @@ bool access_allows(const struct access_client *c, enum access_right right, const
     }
 }
 
+bool access_may_write_some(const struct access_client *c)
+{
+    for (size_t i = 0; c->token != NULL && i < c->token->n; i++)
+        if (c->token->patterns[i].can_write)
+            return true;
+    return access_allows(c, RIGHT_ADMIN, NULL);
+}
+
 bool access_name_may_write(const struct access_tokens *t, const char *name, const char *service)
 {
     for (size_t i = 0; t != NULL && i < t->n; i++) {

@@ -20,6 +20,7 @@ enum feature {
     FEATURE_HOLDER = FEATURE_LEVEL_1_1,         /* REGISTER, RENEW, DRAIN and DEREGISTER take HOLDER. */
     FEATURE_STREAM_PAYLOAD = FEATURE_LEVEL_1_1, /* TCP and TLS checks take `body` and `match`. */
     FEATURE_ALERT_SETTINGS = FEATURE_LEVEL_1_1, /* The ALERTS command; dismissals and silences are settings. */
+    FEATURE_OWN_HOST = FEATURE_LEVEL_1_1,       /* A drained host may be TOKEN@HOST. */
     FEATURE_PEER_HEARD = FEATURE_LEVEL_1_1,     /* Nodes send PEER_HEARD. */
 };
 

@@ -246,3 +246,22 @@ def test_the_feature_level_rises_with_the_upgrade_of_the_last_old_node(cluster, 
     late.stop()
     a.call("FORGET", "late")
     wait_until(lambda: feature_level(a) == own_level, what="the level rises after the removal")
+
+
+def test_an_old_node_accepts_the_authors_of_drains_and_holds(mixed, tmp_path):
+    old, new = mixed["old"], mixed["new"]
+    secret = new.cli("-s", f"unix:{new.unix_path}", "token", "create", "boss", "admin", "--yes").stdout.strip()
+    token = tmp_path / "token"
+    token.write_text(secret)
+    token.chmod(0o600)
+    writer = new.redis_unix(password=secret)
+    for line in ("REGISTER web 10.0.0.1 80 ID a", "REGISTER web 10.0.0.2 80 ID b", "REGISTER web 10.0.0.3 80 ID c",
+                 "DRAIN web a", "DEREGISTER web b HOLD 1h", "HOST 10.0.0.3 DRAIN"):
+        writer.execute_command(*line.split())
+    old.wait_log("event=host_drained")
+    rows = json.loads(old.cli("--token-file", token, "ls", "web", "--json").stdout)
+    assert {row["id"]: row["state"] for row in rows} == {"a": "draining", "c": "maintenance"}
+    with pytest.raises(redis.ResponseError, match="blocked"):
+        old.redis_unix(password=secret).execute_command("REGISTER", "web", "10.0.0.2", 80, "ID", "b")
+    assert "release 1.1" in new.cli("--token-file", token, "drain", "--self", check=False).stderr
+    assert "release 1.1" in new.cli("--token-file", token, "drain", "--host", "a@10.0.0.1", check=False).stderr

@@ -285,6 +285,8 @@ enum http_outcome api_drain_host(struct http_call *call)
         return fail_override(call);
     if (!read_drain(call, &is_off))
         return HTTP_RESPONDED;
+    if (strchr(ev.id, '@') != NULL && !nodes_may_use(call->server->nodes, FEATURE_OWN_HOST))
+        return http_fail(call, 400, OWN_HOST_TOO_NEW);
     ev.u.override = (struct override_request){.reason = http_param(call, "reason"), .is_off = is_off};
     return run_write(call, ev);
 }

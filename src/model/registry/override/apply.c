@@ -45,7 +45,7 @@ static const struct override *find_drain_by_name(const struct registry *r, const
 }
 
 /* Returns a drain of the host on which the instance runs, or NULL. It tries the names that override_host_has accepts:
- * the cluster node, the registered addresses or host name, and the addresses of that host name. */
+ * TOKEN@HOST, the cluster node, the registered addresses or host name, and the addresses of that host name. */
 static const struct override *find_drain(const struct instance *i)
 {
     const struct registry *r = registry_of(i->service);
@@ -55,6 +55,10 @@ static const struct override *find_drain(const struct instance *i)
     const char *node = spec_local_node(i->spec);
     if (node != NULL)
         drain = find_drain_by_name(r, node);
+
+    char own[OWN_HOSTS_MAX][ADDRESS_TEXT_MAX];
+    for (size_t n = override_own_hosts(i, own); drain == NULL && n > 0; n--)
+        drain = find_override(r, OVERRIDE_HOST, own[n - 1], "");
 
     char *rest = spec_address(i->spec, text); /* "V4,V6" if the instance has both */
     while (drain == NULL && rest != NULL)

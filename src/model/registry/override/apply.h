@@ -33,4 +33,8 @@ static inline const struct registry *registry_of(const struct service *s)
     return ((const struct service_entry *)s)->registry;
 }
 
+#define OWN_HOSTS_MAX 2
+/* Lists the hosts of the form TOKEN@HOST that have the instance, and returns their number. */
+size_t override_own_hosts(const struct instance *i, char out[OWN_HOSTS_MAX][ADDRESS_TEXT_MAX]);
+
 #endif

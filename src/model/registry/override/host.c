@@ -4,6 +4,7 @@
 
 #include <arpa/inet.h>
 #include <fnmatch.h>
+#include <stdio.h>
 #include <string.h>
 
 /* Recognizes a mistyped IPv4 address, such as 10.0.0.l, which is also a valid host name. */
@@ -14,7 +15,7 @@ static bool resembles_ipv4(const char *name)
     return has_three_numbers && !has_five_labels;
 }
 
-int override_host_parse(const char *text, struct override_host *out, struct err *e)
+static int parse_plain(const char *text, struct override_host *out, struct err *e)
 {
     struct address *address = &out->address;
     if (strchr(text, ',') != NULL)
@@ -31,6 +32,55 @@ int override_host_parse(const char *text, struct override_host *out, struct err 
     else
         label_fold(text, out->text);
     return 0;
+}
+
+/* Returns whether the first `len` bytes can be a token's name in the key of a setting. */
+static bool is_token_name(const char *text, size_t len)
+{
+    for (size_t k = 0; k < len; k++)
+        if (text[k] <= ' ' || text[k] > '~' || text[k] == '/')
+            return false;
+    return len > 0 && len <= OVERRIDE_TOKEN_MAX;
+}
+
+int override_host_parse(const char *text, struct override_host *out, struct err *e)
+{
+    const char *at = strrchr(text, '@');
+    out->prefix_len = at != NULL ? (size_t)(at + 1 - text) : 0;
+    int rc = parse_plain(text + out->prefix_len, out, e);
+    if (rc != 0 || at == NULL)
+        return rc;
+    size_t size = strlen(out->text) + 1;
+    if (!is_token_name(text, out->prefix_len - 1) || out->prefix_len + size > sizeof(out->text))
+        return err_set(e, ERR_BADARG, "invalid host \"%.64s\": expected ADDRESS or TOKEN@ADDRESS", text);
+    memmove(out->text + out->prefix_len, out->text, size);
+    memcpy(out->text, text, out->prefix_len);
+    return 0;
+}
+
+size_t override_own_hosts(const struct instance *i, char out[OWN_HOSTS_MAX][ADDRESS_TEXT_MAX])
+{
+    char text[ADDRESS_TEXT_MAX];
+    size_t n = 0;
+    if (spec_has_keeper(i->spec)) {
+        char token[KEEPER_MAX + 1];
+        label_fold(spec_keeper_host(i->spec), text);
+        snprintf(out[n++], ADDRESS_TEXT_MAX, "%.63s@%.160s", spec_keeper_token(i->spec, token), text);
+        return n;
+    }
+    const char *author = spec_token(i->spec);
+    for (char *rest = spec_address(i->spec, text); author != NULL && rest != NULL && n < OWN_HOSTS_MAX;)
+        snprintf(out[n++], ADDRESS_TEXT_MAX, "%.63s@%.160s", author, strsep(&rest, ","));
+    return n;
+}
+
+static bool is_own_host(const struct override_host *h, const struct instance *i)
+{
+    char hosts[OWN_HOSTS_MAX][ADDRESS_TEXT_MAX];
+    for (size_t n = override_own_hosts(i, hosts); n > 0; n--)
+        if (strcmp(hosts[n - 1], h->text) == 0)
+            return true;
+    return false;
 }
 
 const struct address_set *override_resolved_host(const struct instance *i)
@@ -69,6 +119,8 @@ static bool resolves_to(const struct instance *i, const char *text)
 bool override_host_has(const struct override_host *h, const struct instance *i)
 {
     const struct instance_spec *spec = i->spec;
+    if (h->prefix_len > 0)
+        return is_own_host(h, i);
     if (has_address(spec, &h->address))
         return true;
     const char *node = spec_local_node(spec);

@@ -20,6 +20,8 @@
 #define OVERRIDE_TOKEN_MAX  63
 #define OVERRIDE_VALUE_SIZE 400 /* Buffer size for an encoded value. */
 
+#define OWN_HOST_TOO_NEW "a drain of TOKEN@ADDRESS needs release 1.1 on all nodes"
+
 struct effects;
 struct registry;
 struct writer;
@@ -71,9 +73,11 @@ const char *override_event_name(const struct override *o, bool is_deleted);
 
 /* ── host.c ── */
 
-/* An IP address, or the name of a host or a cluster node. */
+/* An IP address, or the name of a host or a cluster node. With "TOKEN@" in front, it has only instances of that token:
+ * those that a client there keeps (the attribute KEEPER), and those without a keeper at that address. */
 struct override_host {
     struct address address;      /* Has neither family for a name. */
+    size_t prefix_len;           /* The length of "TOKEN@" in `text`, or 0. */
     char text[ADDRESS_TEXT_MAX]; /* The canonical spelling. */
 };
 int override_host_parse(const char *text, struct override_host *out, struct err *e) MUST_CHECK; /* 0 or ERR_BADARG */

@@ -99,11 +99,17 @@ static bool has_used_share(const struct registry *r, const char *token, uint32_t
     return n_own >= fair_half(max, n_others);
 }
 
+/* Returns whether `o` drains a host for all tokens. Any writer can create one of the form TOKEN@HOST. */
+static bool drains_whole_host(const struct override *o)
+{
+    return o->target == OVERRIDE_HOST && strchr(o->host, '@') == NULL;
+}
+
 /* Returns ERR_LIMIT if there is no room for `o` as a new override. A token's share does not limit host drains and
  * forced overrides, because they need the right to write all services. */
 static int check_limits(const struct registry *r, const struct override *o, bool is_forced, struct err *e)
 {
-    bool drains_host = o->target == OVERRIDE_HOST;
+    bool drains_host = drains_whole_host(o);
     uint32_t max = OVERRIDES_MAX;
     if (!drains_host)
         max -= OVERRIDES_RESERVED;
@@ -140,12 +146,12 @@ static int read_request(const struct registry *r, const struct event *ev, struct
     return rc;
 }
 
-/* Returns ERR_QUOTA if the client has written too much. It can always drain a host. */
+/* Returns ERR_QUOTA if the client has written too much. It can always drain a whole host. */
 static int check_write_rate(struct registry *r, const struct event *ev, uint64_t now_ms, struct err *e)
 {
     if (ev->u.override.is_off)
         return quota_admit_recovery(r, ev->actor, now_ms, e);
-    if (ev->service == NULL)
+    if (ev->service == NULL && strchr(ev->id, '@') == NULL)
         return 0;
     return quota_admit_change(r, ev->actor, now_ms, e);
 }

@@ -1,0 +1,80 @@
+"""`rollcall drain --self` drains what a host has registered, with its own token, and nothing else."""
+
+import contextlib
+import json
+
+import pytest
+
+import hosts
+from agent_site import put
+from certificates import write_secret
+from cli_process import CliProcess
+from resp_client import RespClient
+from waiting import wait_until
+
+SERVER, A, B = (f"{hosts.NETWORK}{n}" for n in (1, 2, 3))
+CONTAINER = "172.17.0.2"  # Each host has a container with this address.
+RIGHTS = {"admin": "admin", "app": "write=web", "other": "write=db", "reader": "read=*"}
+
+
+class Site:
+    def __init__(self, network, make_server, directory):
+        self.hosts = {host.address: host for host in network.hosts}
+        self.tokens = {name: write_secret(directory / name, f"{name}-secret") for name in RIGHTS}
+        lines = "".join(f"{name} {name}-secret {rights}\n" for name, rights in RIGHTS.items())
+        self.server = make_server(registry=f"{SERVER}:7400", options={
+            "store.type": "sqlite", "access.tokens": write_secret(directory / "tokens", lines)})
+
+    def cli(self, host, token, *words, **kw):
+        with self.hosts[host]:
+            return self.server.cli("--token-file", self.tokens[token], *words, **kw)
+
+    def ports(self, service, state):
+        rows = json.loads(self.cli(SERVER, "admin", "ls", service, "--json", check=False).stdout or "[]")
+        return sorted(row["port"] for row in rows if row["state"] == state)
+
+
+@pytest.fixture
+def site(server, tmp_path):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    with contextlib.closing(hosts.Hosts(3)) as network, network[0]:
+        yield Site(network, server, tmp_path)
+
+
+def test_the_drain_covers_only_this_host_and_outlasts_restarts(site, start_agent, tmp_path):
+    agents = {}
+    for host, port in ((A, 1), (B, 2)):
+        put(tmp_path / host, "web.json", {"name": "web", "address": CONTAINER, "port": port})
+        with site.hosts[host]:
+            agents[host] = start_agent(site.server, "--services", tmp_path / host, "--token-file", site.tokens["app"])
+    site.cli(A, "app", "register", "web", A, 3, "--ttl", 0)
+    site.cli(A, "other", "register", "db", A, 4, "--ttl", 0)
+    with site.hosts[A], CliProcess(site.server, "--token-file", site.tokens["app"], "register", "--keep", "web", A, 5):
+        wait_until(lambda: site.ports("web", "passing") == [1, 2, 3, 5])
+        assert site.cli(A, "app", "drain", "--self").stdout == "draining, safe to stop in 5s\n"
+        assert site.ports("web", "maintenance") == [1, 3, 5] and site.ports("db", "passing") == [4]
+
+    agents[A].stop()
+    site.server.restart()
+    with site.hosts[A]:
+        agents[A].start()
+    wait_until(lambda: 1 in site.ports("web", "maintenance"))
+    assert site.ports("web", "passing") == [2]
+    assert "was not drained" in site.cli(B, "app", "drain", "--self", "--off").stderr
+    site.cli(A, "app", "drain", "--self", "--off")
+    assert site.ports("web", "maintenance") == []
+
+
+def test_who_may_start_and_end_it(site):
+    def is_refused(host, token, *words):
+        return "NOPERM" in site.cli(host, token, "drain", *words, check=False).stderr
+
+    assert is_refused(A, "reader", "--self") and is_refused(A, "app", "--host", A)
+    assert is_refused(B, "app", "--host", f"app@{A}") and is_refused(A, "other", "--host", f"app@{A}")
+    with site.hosts[A], RespClient((SERVER, 7400)) as c:  # as from behind NAT
+        c.call("AUTH", "app-secret")
+        assert f"use --host app@{A}" in c.call("HOST", "@192.168.0.9", "DRAIN")
+    assert "has no instances" in site.cli(A, "app", "drain", "--host", f"app@{A}").stderr
+    assert f"app@{A}" in site.cli(SERVER, "admin", "ls", "--overrides").stdout
+    assert site.cli(SERVER, "admin", "drain", "--host", f"app@{A}", "--off", "--json").stdout == '{"removed":true}\n'
