@@ -44,9 +44,10 @@ struct cluster_options {
     uint32_t compact_ms;       /* The leader compacts etcd history older than this; 0 disables compaction. */
     uint32_t max_proxied;      /* Renewals and reports that may be in flight to other nodes. */
     uint64_t etcd_quota;       /* etcd's storage quota in bytes, by which the leader compacts early; 0 if unknown. */
-    uint32_t imbalance; /* Take over instances from nodes that own more than 1.5 x this node's count plus this. */
-    bool replaces;      /* Take the node name even from a process that responds, as in an upgrade. */
-    uint64_t seed;      /* Per-process random seed for the token, the incarnation and jitter. */
+    uint32_t imbalance;     /* Take over instances from nodes that own more than 1.5 x this node's count plus this. */
+    bool replaces;          /* Take the node name even from a process that responds, as in an upgrade. */
+    uint64_t seed;          /* Per-process random seed for the incarnation and jitter. It is not secret. */
+    uint64_t token_bits[2]; /* Secret random bits, which become this process's token. */
 };
 
 struct cluster_deps { /* All pointers are borrowed for the lifetime of the cluster. */

@@ -85,7 +85,7 @@ FAKE(void, peers_counts, struct peers *p, struct peers_counts *out)
 
 FAKE(uint64_t, random_u64, void)
 {
-    return 1;
+    return 1 + 2 * UINT64_C(0x9e3779b97f4a7c15); /* The seed of lone_node_start, so that the jitter is the same. */
 }
 
 FAKE(uint64_t, clock_mono_ms, void)

@@ -467,7 +467,12 @@ int lone_node_start(struct lone_node *n, bool has_registry, struct err *e)
                                       .log_arg = n,
                                       .kv_changed = on_kv_changed,
                                       .kv_arg = n};
-    int rc = cluster_new(&n->options, &deps, &n->cluster, e);
+    struct cluster_options o = n->options;
+    struct rng process = {.state = o.seed};
+    o.token_bits[0] = rng_u64(&process);
+    o.token_bits[1] = rng_u64(&process);
+    o.seed = process.state;
+    int rc = cluster_new(&o, &deps, &n->cluster, e);
     if (rc != 0)
         return rc;
     if (has_registry)

@@ -256,7 +256,10 @@ void node_start(struct node *n)
     lease_clock_init(&n->clock, node_boot_ms(n));
     o.node = n->name;
     o.address = n->address;
-    o.seed = rng_u64(&n->all->rng);
+    struct rng process = {.state = rng_u64(&n->all->rng)};
+    o.token_bits[0] = rng_u64(&process);
+    o.token_bits[1] = rng_u64(&process);
+    o.seed = process.state;
     const struct cluster_deps deps = {.etcd = n->etcd,
                                       .peers = &n->peers.peers,
                                       .wake = request_wakeup,

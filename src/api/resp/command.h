@@ -102,6 +102,7 @@ struct command_client {
     bool is_resp3;
     bool has_session;    /* the client used REGISTER ... SESSION, so the registry must learn of a disconnect */
     bool is_node;        /* the client is another cluster node, which may only proxy requests */
+    bool is_uncertified; /* the server requires TLS, and the client has no certificate that a node could have */
     uint8_t address_len; /* 4 for IPv4, 16 for IPv6, or 0 for a Unix socket */
     uint8_t address[16];
     uint32_t auth_failures;

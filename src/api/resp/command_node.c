@@ -4,6 +4,9 @@
  * etcd, and the reply contains the connecting node's token as proof in return. The connection may then use PEER, but
  * hardly any other command, regardless of the client tokens.
  *
+ * A token outlasts the access to etcd that revealed it. A node that requires TLS therefore also demands a certificate
+ * from one of its CAs, so that replacing the CA locks out a former node.
+ *
  * If another process has taken over the address or node name since etcd was read, the tokens differ. The connecting
  * node then gets an error and re-evaluates its request. */
 #include "api/resp/command_private.h"
@@ -36,6 +39,10 @@ enum command_outcome command_node(struct command_call *call)
                             call->argv[1].text, PEER_PROTOCOL_VERSION);
     if (call->argc != 4)
         return command_fail(call, ERR_BADARG, "expected NODE <version> <name> <token>");
+    if (call->client->is_uncertified) {
+        call->client->auth_failures++;
+        return command_fail(call, ERR_NOAUTH, "a node must present a certificate that [registry] tls_ca has signed");
+    }
     const char *name = call->argv[2].text;
     token = cluster->token_of(cluster->arg, name);
     if (!cluster->knows_token(cluster->arg, call->argv[3].text)) {

@@ -10,7 +10,10 @@
 #include "cluster/io/module.h"
 
 #include <arpa/inet.h>
+#include <errno.h>
 #include <stdio.h>
+#include <string.h>
+#include <sys/random.h>
 #include <unistd.h>
 
 #include "base/array.h"
@@ -205,8 +208,8 @@ static void read_timing(const struct config_etcd *c, struct cluster_options *out
     out->grace_ms = c->node_grace_ms;
 }
 
-/* Creates n->cluster from the configuration. The identity, the etcd client and the peers must be set. Returns 0 or the
- * error of cluster_new. */
+/* Creates n->cluster from the configuration. The identity, the etcd client and the peers must be set. Returns 0, ERR_IO or
+ * the error of cluster_new. */
 static int make_cluster(struct local_node *n, struct err *e)
 {
     struct cluster_options o = {
@@ -220,6 +223,8 @@ static int make_cluster(struct local_node *n, struct err *e)
         .replaces = n->deps.lifecycle->upgrade == UPGRADE_TAKING_OVER,
         .seed = random_u64(),
     };
+    if (getrandom(o.token_bits, sizeof(o.token_bits), 0) != sizeof(o.token_bits))
+        return err_set(e, ERR_IO, "cannot create the node's token: getrandom: %s", strerror(errno));
     read_timing(n->config, &o);
     const struct cluster_deps deps = {.etcd = n->etcd,
                                       .peers = n->peers,
@@ -287,6 +292,7 @@ static void reloaded(void *self, const struct module_settings *settings)
     buf_reset(&n->digest);
     read_timing(etcd_config(settings->config), &timing);
     cluster_set_timing(n->cluster, &timing);
+    peers_reloaded(n->peers);
     read_own_addresses(n);
 }
 

@@ -82,6 +82,7 @@ struct peer_pool {
     ev_timer timer;      /* Fires at the earliest request deadline. */
     ev_timer completion; /* Zero-delay timer that runs the callbacks of completed requests. */
     uint64_t timer_ms;   /* When `timer` fires, or 0 if it is stopped. */
+    bool has_new_tls;    /* See peers_reloaded. */
     struct peers_counts counts;
     uint32_t n_slots, n_busy; /* Number of slots ever used, and currently in use. */
     struct peer_call slots[PEERS_REQUESTS_MAX];
@@ -498,7 +499,7 @@ static struct peer *find_peer(struct peer_pool *p, const char *node)
     return found;
 }
 
-/* Starts to connect to `to` if necessary, after closing a connection whose token, address or lack of TLS is outdated.
+/* Starts to connect to `to` if necessary, after closing a connection whose token or address is outdated.
  * Returns true if requests can be queued, or false if the peer is unreachable. Shortly after a failure, only pings may
  * try again. */
 static bool ensure_connection(struct peer *peer, const struct peer_address *to, bool is_ping)
@@ -514,8 +515,6 @@ static bool ensure_connection(struct peer *peer, const struct peer_address *to, 
         strcpy(peer->address, to->address);
         peer->reconnect_ms = 0;
     }
-    if (peer->tls == NULL && p->options.tls(p->options.arg) != NULL)
-        disconnect(peer); /* A reload has enabled TLS. */
     bool has_failed_recently = !peer->is_verified && peer->reconnect_ms > now_ms(p);
     if (has_failed_recently && !is_ping)
         return false;
@@ -614,11 +613,29 @@ static void arm_timer(struct peer_pool *p, uint64_t deadline_ms)
     p->timer_ms = deadline_ms;
 }
 
+void peers_reloaded(struct peers *peers)
+{
+    pool_of(peers)->has_new_tls = true;
+}
+
+/* Closes the connections that lack TLS although it is enabled, or whose certificate is from a CA that was removed. */
+static void disconnect_untrusted(struct peer_pool *p)
+{
+    const struct tls *tls = p->options.tls(p->options.arg);
+
+    LIST_FOR_EACH (struct peer, peer, &p->peers, link)
+        if (tls != NULL && !tls_trusts_node(tls, peer->tls))
+            disconnect(peer);
+}
+
 void peers_flush(struct peers *peers)
 {
     struct peer_pool *p = pool_of(peers);
     uint64_t next_ms = UINT64_MAX;
 
+    if (p->has_new_tls)
+        disconnect_untrusted(p);
+    p->has_new_tls = false;
     LIST_FOR_EACH (struct peer, peer, &p->peers, link) {
         bool waits_for_socket = (peer->io.events & EV_WRITE) != 0;
         if (peer->state == PEER_OPEN && peer->out.len > 0 && !waits_for_socket)

@@ -34,6 +34,8 @@ struct peers_options { /* All pointers are borrowed until peers_free. */
 int peers_new(const struct peers_options *o, struct peers **out) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
 /* Drops pending requests without running their callbacks, so the cluster can be freed first. Accepts NULL. */
 void peers_free(struct peers *p);
+/* Makes the next peers_flush close the connections that the TLS settings then no longer allow. */
+void peers_reloaded(struct peers *p);
 /* Sends the buffered requests and arms their timeout. Call it at the end of each event loop iteration. */
 void peers_flush(struct peers *p);
 

@@ -24,12 +24,11 @@ static const struct record_field rows[] = {
 
 /* ── lifecycle ── */
 
-/* Generates the random token with which peers authenticate to this process. */
+/* Formats the token with which peers authenticate to this process. */
 static void create_token(struct membership *m)
 {
-    uint64_t high = rng_u64(&m->ctx->rng);
-    uint64_t low = rng_u64(&m->ctx->rng);
-    snprintf(m->session.token, sizeof(m->session.token), "%016" PRIx64 "%016" PRIx64, high, low);
+    const uint64_t *bits = m->ctx->options.token_bits;
+    snprintf(m->session.token, sizeof(m->session.token), "%016" PRIx64 "%016" PRIx64, bits[0], bits[1]);
     m->session.status.token = m->session.token;
 }
 

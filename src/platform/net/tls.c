@@ -21,7 +21,8 @@
 #include "base/minmax.h"
 #include "platform/net/dial_error.h"
 
-#define PRIVATE_CAS_MAX 16 /* A file with more CAs counts as a public trust store. */
+#define PRIVATE_CAS_MAX  16    /* A file with more CAs counts as a public trust store. */
+#define CLIENT_CHAIN_MAX 16384 /* Bytes of the certificates that a client may present. */
 
 enum { FILE_CA, FILE_CERT, FILE_KEY, FILES };
 
@@ -34,7 +35,7 @@ struct tls_file {
 
 struct tls {
     SSL_CTX *ctx;
-    bool is_insecure, is_probe, is_resp;
+    bool is_insecure, is_probe, is_resp, is_node;
     struct tls_file files[FILES];
 };
 
@@ -126,6 +127,15 @@ void tls_accept_old_servers(void *ssl_ctx, bool is_insecure)
     SSL_CTX_set_options(ssl_ctx, SSL_OP_LEGACY_SERVER_CONNECT | SSL_OP_NO_RENEGOTIATION);
 }
 
+/* Verifies a server's certificate as usual. Accepts any certificate of a client; see tls_trusts_node. */
+static int verify_servers_only(X509_STORE_CTX *verifier, void *arg)
+{
+    const SSL *ssl = X509_STORE_CTX_get_ex_data(verifier, SSL_get_ex_data_X509_STORE_CTX_idx());
+    if (SSL_is_server(ssl))
+        return 1;
+    return X509_verify_cert(verifier) == 1;
+}
+
 /* Replaces the context with one made from the current files. After an error, the previous context stays. */
 static int load(struct tls *t, struct err *e)
 {
@@ -144,12 +154,13 @@ static int load(struct tls *t, struct err *e)
         return rc;
     }
     SSL_CTX_set_verify(ctx, t->is_insecure ? SSL_VERIFY_NONE : SSL_VERIFY_PEER, NULL);
+    SSL_CTX_set_cert_verify_callback(ctx, verify_servers_only, NULL);
     if (t->is_probe)
         tls_accept_old_servers(ctx, t->is_insecure);
     SSL_CTX_set_mode(ctx,
                      SSL_MODE_ENABLE_PARTIAL_WRITE | SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER | SSL_MODE_RELEASE_BUFFERS);
     if (t->is_resp) { /* RESP detects truncation itself. A peer must not cause unbounded work within one read. */
-        SSL_CTX_set_options(ctx, SSL_OP_IGNORE_UNEXPECTED_EOF | SSL_OP_NO_RENEGOTIATION);
+        SSL_CTX_set_options(ctx, SSL_OP_IGNORE_UNEXPECTED_EOF | SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET);
         SSL_CTX_clear_mode(ctx, SSL_MODE_AUTO_RETRY);
         SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
         SSL_CTX_set_num_tickets(ctx, 0);
@@ -179,6 +190,7 @@ int tls_new(const struct tls_files *files, struct tls **out, struct err *e)
     t->is_insecure = files->is_insecure;
     t->is_probe = files->is_probe;
     t->is_resp = files->is_resp;
+    t->is_node = files->is_node;
     poll_file_changes(t); /* records their current state */
     int rc = load(t, e);
     if (rc != 0) {
@@ -265,20 +277,34 @@ uint64_t tls_ca_expiry_us(const struct tls *t)
     return expiry_us;
 }
 
-/* Verifies our certificate as a client that connects to `address` would. Returns X509_V_OK or an X509_V_ERR_* code. */
-static int verify_own_certificate(X509_STORE_CTX *verifier, const struct tls *t, const char *address)
+/* Verifies a server certificate with the CAs of `t`: as a client that connects to `address` would or, if that is NULL,
+ * without regard to its name and validity period. Returns X509_V_OK or an X509_V_ERR_* code. */
+static int verify_certificate(const struct tls *t, X509 *certificate, STACK_OF(X509) * chain, const char *address)
 {
-    STACK_OF(X509) *chain = NULL;
-    SSL_CTX_get0_chain_certs(t->ctx, &chain);
-    if (X509_STORE_CTX_init(verifier, SSL_CTX_get_cert_store(t->ctx), SSL_CTX_get0_certificate(t->ctx), chain) != 1)
-        return X509_V_ERR_OUT_OF_MEM;
+    int code = X509_V_ERR_OUT_OF_MEM;
+    X509_STORE_CTX *verifier = X509_STORE_CTX_new();
+    if (verifier == NULL || X509_STORE_CTX_init(verifier, SSL_CTX_get_cert_store(t->ctx), certificate, chain) != 1)
+        goto out;
     if (X509_STORE_CTX_set_default(verifier, "ssl_server") != 1)
-        return X509_V_ERR_OUT_OF_MEM;
-    if (X509_VERIFY_PARAM_set1_ip_asc(X509_STORE_CTX_get0_param(verifier), address) != 1)
-        return X509_V_ERR_OUT_OF_MEM;
-    if (X509_verify_cert(verifier) != 1)
-        return X509_STORE_CTX_get_error(verifier);
-    return X509_V_OK;
+        goto out;
+    if (address == NULL)
+        X509_STORE_CTX_set_flags(verifier, X509_V_FLAG_NO_CHECK_TIME);
+    else if (X509_VERIFY_PARAM_set1_ip_asc(X509_STORE_CTX_get0_param(verifier), address) != 1)
+        goto out;
+    code = X509_verify_cert(verifier) == 1 ? X509_V_OK : X509_STORE_CTX_get_error(verifier);
+out:
+    X509_STORE_CTX_free(verifier);
+    return code;
+}
+
+bool tls_trusts_node(const struct tls *t, const struct tls_conn *c)
+{
+    if (c == NULL || !SSL_is_init_finished(c->ssl))
+        return false;
+    X509 *certificate = SSL_get0_peer_certificate(c->ssl);
+    if (certificate == NULL)
+        return false;
+    return verify_certificate(t, certificate, SSL_get_peer_cert_chain(c->ssl), NULL) == X509_V_OK;
 }
 
 int tls_check(const struct tls *t, const char *address, struct err *e)
@@ -290,11 +316,9 @@ int tls_check(const struct tls *t, const char *address, struct err *e)
         return err_set(e, ERR_BADARG, "%s: the certificate %s", path, age > 0 ? "has expired" : "is not valid yet");
     if (address == NULL)
         return 0;
-    X509_STORE_CTX *verifier = X509_STORE_CTX_new();
-    int code = X509_V_ERR_OUT_OF_MEM;
-    if (verifier != NULL)
-        code = verify_own_certificate(verifier, t, address);
-    X509_STORE_CTX_free(verifier);
+    STACK_OF(X509) *chain = NULL;
+    SSL_CTX_get0_chain_certs(t->ctx, &chain);
+    int code = verify_certificate(t, own, chain, address);
     if (code == X509_V_OK)
         return 0;
     return err_set(e, ERR_BADARG, "%s: %s; other nodes require a certificate for %s that tls_ca has signed", path,
@@ -329,12 +353,13 @@ void tls_share_ca_store(struct tls *t, void *ssl_ctx)
 
 /* Attaches `ssl` to `fd`, as a client of the server `name`, or as a server if `name` is NULL. Returns false if out of
  * memory. */
-static bool set_role(SSL *ssl, int fd, const char *name)
+static bool set_role(const struct tls *t, SSL *ssl, int fd, const char *name)
 {
     if (SSL_set_fd(ssl, fd) != 1)
         return false;
     if (name == NULL) {
-        SSL_set_verify(ssl, SSL_VERIFY_NONE, NULL);
+        SSL_set_verify(ssl, t->is_node ? SSL_VERIFY_PEER : SSL_VERIFY_NONE, NULL);
+        SSL_set_max_cert_list(ssl, CLIENT_CHAIN_MAX);
         SSL_set_accept_state(ssl);
         return true;
     }
@@ -352,7 +377,7 @@ int tls_open(struct tls *t, int fd, const char *name, struct tls_conn **out)
     if (c == NULL)
         return ERR_NOMEM;
     c->ssl = SSL_new(t->ctx);
-    if (c->ssl == NULL || !set_role(c->ssl, fd, name)) {
+    if (c->ssl == NULL || !set_role(t, c->ssl, fd, name)) {
         tls_close(c);
         return ERR_NOMEM;
     }

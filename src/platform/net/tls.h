@@ -1,5 +1,5 @@
 /* OpenSSL on connected non-blocking sockets, with TLS 1.2 or later. A client verifies the server's certificate and name
- * unless `is_insecure` is set. A server requests no certificate. */
+ * unless `is_insecure` is set. A server verifies no client during the handshake. */
 #ifndef PLATFORM_NET_TLS_H
 #define PLATFORM_NET_TLS_H
 
@@ -17,6 +17,7 @@ struct tls_files {    /* paths of PEM files */
     bool is_insecure; /* Do not verify the server's certificate. */
     bool is_probe;    /* For health checks: see tls_accept_old_servers. */
     bool is_resp;     /* For the rollcall protocol and raw probes: offer no HTTP/2, and read the files only once. */
+    bool is_node;     /* For a cluster node: ask clients for an optional certificate, for tls_trusts_node. */
 };
 
 struct tls; /* trusted CAs and own certificate, shared by many connections */
@@ -57,6 +58,10 @@ void tls_close(struct tls_conn *c); /* accepts NULL */
 int tls_handshake(struct tls_conn *c, struct err *e) MUST_CHECK;
 /* Like tls_expiry_us, for the verified chain of the server, including its CA. Requires a completed handshake. */
 uint64_t tls_server_expiry_us(const struct tls_conn *c);
+/* Returns true if the other side of `c`, in either role, has presented a server certificate that leads to a CA of `t`.
+ * `t` may be newer than `c`, which may be NULL. Ignores the name and the validity period, so that neither NAT nor a
+ * wrong clock or a late renewal splits a cluster. */
+bool tls_trusts_node(const struct tls *t, const struct tls_conn *c);
 /* Returns true if the latest call that had to be retried needs a writable socket, and not a readable one. */
 bool tls_wants_write(const struct tls_conn *c);
 

@@ -4,6 +4,7 @@ import concurrent.futures
 import contextlib
 import http.client
 import itertools
+import re
 import ssl
 import threading
 
@@ -145,6 +146,75 @@ def test_rotating_every_credential_loses_nothing(cluster, tmp_path):
         assert run.process.poll() is None
     for future in loads:
         future.result()
+
+
+def connect_with(node, certificate, version=ssl.TLSVersion.TLSv1_3, session=None, context=None):
+    """Connects to the node with a client certificate, which may be None."""
+    if context is None:
+        context = ssl._create_unverified_context()
+        context.maximum_version = version
+    if certificate:
+        context.load_cert_chain(*certificate)
+    r = RespClient((node.registry_host, node.registry_port))
+    r.socket = context.wrap_socket(r.socket, session=session)
+    return r
+
+
+def test_replacing_the_ca_locks_out_a_former_node(cluster, tmp_path):
+    old, new = Authority(tmp_path, "old"), Authority(tmp_path, "new")
+    ca = write_secret(tmp_path / "ca.pem", old.pem.read_text())
+    stolen = old.issue(tmp_path / "stolen")
+    c = cluster(nodes=0)
+    for name in "abc":
+        c.add(name, config="", options=tls_options(*old.issue(tmp_path / name, usage="serverAuth"), ca))
+    register_at_each(c)
+    token = re.search(r"^token (\w+)", c.etcd.ctl("get", "/rollcall/nodes/a"), re.M)[1]
+    hello, report = ("NODE", 1, "b", token), ("PEER", 1, "REPORT", "web", "a", "CRITICAL")
+    active, idle = connect_with(c[0], stolen), connect_with(c[0], stolen)
+    assert len(active.call(*hello)) == len(token) and idle.call("PING") == "PONG"
+
+    # The thief also has a node of his own, to which the others keep a connection.
+    thief = c.add("stolen", config="", options=tls_options(*stolen, old.pem))
+    thief.redis_unix().execute_command("REGISTER", "loot", "10.0.0.9", 80, "ID", "x")
+    c.wait_answer("loot", ["10.0.0.9"])
+    assert c[0].redis_unix().execute_command("RENEW", "loot", "x") > 0
+
+    def reload_all():
+        for node in c[:3]:
+            reload(node)
+            for each, owner in itertools.product(c[:3], "abc"):
+                assert each.redis_unix().execute_command("RENEW", "web", owner) > 0
+                assert len(each.query_records(each.name("all", "web"))) == 3
+
+    write_secret(ca, old.pem.read_text() + new.pem.read_text())
+    reload_all()
+    assert active.call("PEER", 1, "RENEW", "web", "a")[1] > 0
+    for name in "abc":
+        new.issue(tmp_path / name, usage="serverAuth")
+    reload_all()
+    write_secret(ca, new.pem.read_text())
+    reload_all()
+
+    assert active.is_closed()
+    c[0].redis_unix().execute_command("RENEW", "loot", "x")
+    c[0].wait_log("invalid peer certificate")
+    others = [connect_with(c[0], certificate, version) for certificate in (stolen, None)
+              for version in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3)]
+    for r in idle, *others, RespClient(c[0].unix_path):
+        with r:
+            assert r.call("PING") == "PONG"
+            assert r.call(*hello).startswith("NOAUTH") and r.call(*report).startswith("NOAUTH")
+    with connect_with(c[0], new.issue(tmp_path / "expired", days=-1)) as r:
+        assert len(r.call(*hello)) == len(token)
+
+
+def test_client_that_would_resume_its_tls_session_can_connect(cluster, tmp_path):
+    """OpenSSL rejects a session ticket on a port that asks for certificates."""
+    ca = Authority(tmp_path, "ca")
+    node = cluster(nodes=0).add("a", options=tls_options(*ca.issue(tmp_path / "a"), ca.pem))
+    with connect_with(node, None, ssl.TLSVersion.TLSv1_2) as first:
+        with connect_with(node, None, session=first.socket.session, context=first.socket.context) as second:
+            assert second.call("PING") == "PONG"
 
 
 def test_secured_node_leaves_only_dns_open(cluster, tmp_path):

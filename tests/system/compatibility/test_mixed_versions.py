@@ -11,6 +11,7 @@ import pytest
 import redis
 
 import hosts
+from certificates import Authority
 from cli_process import CliProcess
 from http_client import register
 from listing import instance, listed, pairs
@@ -265,3 +266,18 @@ def test_an_old_node_accepts_the_authors_of_drains_and_holds(mixed, tmp_path):
         old.redis_unix(password=secret).execute_command("REGISTER", "web", "10.0.0.2", 80, "ID", "b")
     assert "release 1.1" in new.cli("--token-file", token, "drain", "--self", check=False).stderr
     assert "release 1.1" in new.cli("--token-file", token, "drain", "--host", "a@10.0.0.1", check=False).stderr
+
+
+def test_old_node_presents_its_certificate(cluster, programs, tmp_path):
+    ca = Authority(tmp_path, "ca")
+    c = cluster(nodes=0)
+    for release in "old", "new":
+        pem, key = ca.issue(tmp_path / release, usage="serverAuth")
+        node = c.add(release, programs=programs[release],
+                     options={"registry.tls_cert": pem, "registry.tls_key": key, "registry.tls_ca": ca.pem})
+        node.redis_unix().execute_command("REGISTER", "web", f"10.0.0.{len(c)}", 80, "ID", release)
+    c.wait_answer("web", ["10.0.0.1", "10.0.0.2"])
+    for node, peer in zip(c, ("new", "old")):
+        assert node.redis_unix().execute_command("RENEW", "web", peer) > 0
+        assert "rejected the handshake" not in node.log()
+        node.wait_log(f"event=node_connected node={peer}")

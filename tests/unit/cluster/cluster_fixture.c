@@ -336,6 +336,7 @@ void host_start(struct host *h, struct cluster_fixture *b, const char *name)
                                       .compact_ms = 300000,
                                       .max_proxied = 10000,
                                       .imbalance = 100,
+                                      .token_bits = {(uint64_t)name[0], b->time.now_us},
                                       .seed = 77 + (uint64_t)name[0] + b->time.now_us};
     const struct cluster_deps deps = {.etcd = &h->shim.etcd,
                                       .peers = &h->peers,

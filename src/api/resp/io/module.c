@@ -179,10 +179,11 @@ static int load(struct config *c, void **files, struct err *e)
 {
     struct tls_files paths = {
         .ca = c->registry.tls_ca, .cert = c->registry.tls_cert, .key = c->registry.tls_key, .is_resp = true};
+    paths.is_node = config_is_cluster(c);
     if (paths.cert == NULL)
         return 0;
     /* A standalone server verifies no peers, and any CA file avoids parsing the system trust store. */
-    if (paths.ca == NULL && !config_is_cluster(c))
+    if (paths.ca == NULL && !paths.is_node)
         paths.ca = paths.cert;
     int rc = secret_check(paths.key, "tls_key", e);
     if (rc != 0)

@@ -13,6 +13,14 @@ static void wait_for(struct conn *c, int events)
     handshake_wait(&c->server->handshakes, &c->handshake, c->io.fd, events, c->admission.source);
 }
 
+/* Decides with the current CAs whether the client may act as a node, and ends the connection of a node that may not. */
+static void check_certificate(struct conn *c)
+{
+    c->client.is_uncertified = c->server->requires_tls && !tls_trusts_node(c->server->tls, c->tls);
+    if (c->client.is_uncertified && c->client.is_node)
+        conn_finish(c);
+}
+
 /* Continues the TLS handshake, and first creates the session if necessary. Returns a positive number when it is
  * complete, 0 if it must wait, or a negative error. */
 static int advance_handshake(struct conn *c)
@@ -35,6 +43,7 @@ void conn_handshake(struct slice *slice)
     if (rc == 0) {
         wait_for(c, tls_wants_write(c->tls) ? EV_WRITE : EV_READ);
     } else if (rc > 0) {
+        check_certificate(c);
         conn_mark_dirty(c);
         main_loop_wake(server->main_loop); /* The flush of this iteration is over. */
     } else {
@@ -58,6 +67,7 @@ bool conn_detect_tls(struct conn *c)
         conn_refuse(c, "-UNAVAILABLE this server requires TLS; use rollcall --tls-ca FILE or redis-cli --tls\r\n");
     } else {
         c->is_cleartext = true;
+        check_certificate(c);
         if (!c->is_unix)
             c->server->counts.cleartext++;
         return true;
@@ -69,9 +79,12 @@ void protocol_server_set_tls(struct protocol_server *c, struct tls *tls, bool is
 {
     c->tls = tls;
     c->requires_tls = is_required;
-    for (uint32_t i = 0; is_required && i < c->n_slots; i++) {
+    for (uint32_t i = 0; i < c->n_slots; i++) {
         struct conn *conn = c->slots[i].conn;
-        if (conn != NULL && conn->is_cleartext && !conn->is_unix)
+        if (conn == NULL)
+            continue;
+        check_certificate(conn);
+        if (is_required && conn->is_cleartext && !conn->is_unix)
             conn_finish(conn);
     }
 }
