@@ -253,7 +253,7 @@ static int make_core_parts(struct server *s, uint64_t revision)
     if (rc == 0)
         rc = health_new(s->limits.max_probes, random_u64(), now_ms, &s->health);
     if (rc == 0)
-        rc = host_instances_new(s->host_cache, s->publisher, random_u64(), &s->host_instances);
+        rc = host_instances_new(s->host_cache, s->publisher, s->registry, random_u64(), &s->host_instances);
     if (rc == 0)
         rc = changelog_new(c->registry.history, revision, &s->changelog);
     return rc;

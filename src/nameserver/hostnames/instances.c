@@ -4,7 +4,11 @@
  *     instance ──► target ──► inputs: services, external names, the zones
  *
  * A change of an input may affect 100,000 targets, and a target as many instances. Both steps therefore only move a
- * whole list to a queue, from which the core takes as much per event loop iteration as it has time for.
+ * whole list to a queue, from which the core takes as much per event loop iteration as it has time for. Tokens
+ * take turns, so that the targets of one do not delay those of another.
+ *
+ * The size of a target depends on other services, so no registration can be refused for it in advance. It is charged to
+ * the token when it is resolved. Once the token is over its quota, its further targets get only a few addresses.
  *
  * After an allocation failure, a target stays queued, and host_instances_resync creates the missing entries. */
 #include "nameserver/hostnames/instances.h"
@@ -14,15 +18,30 @@
 
 #include "base/hash.h"
 #include "base/map.h"
+#include "base/minmax.h"
 #include "base/text/ascii.h"
+#include "model/registry/quota/quota.h"
+#include "model/spec/author.h"
 #include "nameserver/publish/resolve.h"
 
 #define SERVICE_LISTS  1024  /* Services share these lists by hash. A collision only causes a needless search. */
 #define COST_PER_BATCH 16384 /* In the unit of resolve_result.cost; about a millisecond. */
+#define PREPAID_BYTES  640   /* What the charge for an instance with a host name includes for inputs and addresses. */
+#define MALLOC_BYTES   16    /* The allocator's overhead for each block. */
+
+/* The targets of one token name. It lasts as long as the tracker; only operators choose token names. */
+struct author {
+    struct map_node node; /* In host_instances->authors. */
+    struct list changed;  /* Inputs whose targets must be resolved again. */
+    struct list turn;     /* In host_instances->turns, at least while `changed` is not empty. */
+    struct list limited;  /* An input of each target that the quota has cut short. */
+    struct list waiting;  /* In host_instances->over_quota, at least while `limited` is not empty. */
+    char token[];         /* "" without a token. */
+};
 
 /* Something that a target's addresses depend on. */
 struct input {
-    struct list link; /* In one of host_instances->by_service or in ->by_zones, and in ->changed after a change. */
+    struct list link; /* In the list of what it stands for, and in a list `changed` after a change. */
     struct target *target;
     struct input *next;
     struct host_subscriber subscriber; /* Subscribed if the input is an external name. */
@@ -30,7 +49,8 @@ struct input {
 
 struct target {
     struct map_node node; /* In host_instances->targets, keyed by the name and the token. */
-    uint64_t token_hash;
+    struct author *author;
+    size_t charged_bytes;
     struct host_instances *owner;
     struct input zones;            /* The input that every target has. */
     struct input *inputs;          /* The others; owned. */
@@ -52,27 +72,34 @@ struct host_instance {
 struct host_instances {
     struct host_cache *hosts;
     const struct publisher *publisher;
-    struct map instances, targets;
+    struct registry *registry; /* NULL while the tracker is being freed. */
+    struct map instances, targets, authors;
     uint64_t key;
-    uint64_t zone_version; /* The publish_zone_version that the inputs in by_zones have seen. */
-    struct list changed;   /* Inputs whose targets must be resolved again. */
-    struct list pending;   /* Targets that have outdated instances. */
+    uint64_t zone_version;         /* The publish_zone_version that the inputs in by_zones have seen. */
+    struct list changed;           /* Changed inputs that have not been passed to their authors yet. */
+    struct list turns, over_quota; /* Of authors. */
+    struct list pending;           /* Targets that have outdated instances. */
     struct list by_zones, by_service[SERVICE_LISTS];
 };
 
-int host_instances_new(struct host_cache *hosts, const struct publisher *p, uint64_t key, struct host_instances **out)
+int host_instances_new(struct host_cache *hosts, const struct publisher *p, struct registry *registry, uint64_t key,
+                       struct host_instances **out)
 {
     struct host_instances *r = calloc(1, sizeof(*r));
     if (r == NULL)
         return ERR_NOMEM;
-    if (map_init(&r->instances) != 0 || map_init(&r->targets) != 0) {
+    if (map_init(&r->instances) != 0 || map_init(&r->targets) != 0 || map_init(&r->authors) != 0) {
+        map_fini(&r->targets);
         map_fini(&r->instances);
         free(r);
         return ERR_NOMEM;
     }
     r->hosts = hosts;
     r->publisher = p;
+    r->registry = registry;
     r->key = key;
+    list_init(&r->turns);
+    list_init(&r->over_quota);
     list_init(&r->changed);
     list_init(&r->pending);
     list_init(&r->by_zones);
@@ -121,6 +148,82 @@ static void on_update(struct host_subscriber *sub)
     struct input *input = CONTAINER_OF(sub, struct input, subscriber);
     if (list_is_empty(&input->link))
         list_push(&input->target->owner->changed, &input->link);
+}
+
+/* ── authors ── */
+
+/* Finds or creates the author of a spec. Returns NULL if out of memory. */
+static struct author *get_author(struct host_instances *r, const struct instance_spec *spec)
+{
+    const char *token = spec_token(spec);
+    if (token == NULL)
+        token = "";
+    uint64_t hash = hash_text(token, r->key);
+    MAP_FOR_EACH_HASH (struct author, known, &r->authors, node, hash)
+        if (strcmp(known->token, token) == 0)
+            return known;
+
+    struct author *author = malloc(sizeof(*author) + strlen(token) + 1);
+    if (author == NULL)
+        return NULL;
+    strcpy(author->token, token);
+    list_init(&author->changed);
+    list_init(&author->turn);
+    list_init(&author->limited);
+    list_init(&author->waiting);
+    map_insert(&r->authors, &author->node, hash);
+    return author;
+}
+
+/* Returns the memory of the target's inputs and addresses, as far as its instances have not paid for it. */
+static size_t unpaid_bytes(const struct target *target)
+{
+    size_t bytes = 0;
+    for (const struct input *input = target->inputs; input != NULL; input = input->next)
+        bytes += sizeof(*input) + MALLOC_BYTES;
+    const struct address_set *set = target->addresses;
+    if (set != NULL)
+        bytes += set->n_v4 * sizeof(*set->v4) + set->n_v6 * sizeof(*set->v6);
+    return bytes - MIN(bytes, PREPAID_BYTES);
+}
+
+static void set_charge(struct host_instances *r, struct target *target, size_t bytes)
+{
+    if (r->registry != NULL)
+        quota_recharge(r->registry, target->author->token, target->charged_bytes, bytes);
+    target->charged_bytes = bytes;
+}
+
+/* Lets the target be resolved again when its token is within its quota. Returns 0 or ERR_NOMEM. */
+static int wait_for_quota(struct host_instances *r, struct target *target)
+{
+    struct input *input = add_input(target);
+    if (input == NULL)
+        return ERR_NOMEM;
+    list_push(&target->author->limited, &input->link);
+    list_move(&r->over_quota, &target->author->waiting);
+    return 0;
+}
+
+/* Returns an author that has waited for its quota and is within it now, or NULL. */
+static struct author *find_relieved(const struct host_instances *r)
+{
+    LIST_FOR_EACH (struct author, author, &r->over_quota, waiting)
+        if (!quota_is_exceeded(r->registry, author->token))
+            return author;
+    return NULL;
+}
+
+/* Passes a batch of changed inputs to their authors, who then wait for their turn. */
+static void distribute_changes(struct host_instances *r)
+{
+    for (size_t n = 0; n < COST_PER_BATCH && !list_is_empty(&r->changed); n++) {
+        struct input *input = CONTAINER_OF(r->changed.next, struct input, link);
+        struct author *author = input->target->author;
+        list_move(&author->changed, &input->link);
+        if (list_is_empty(&author->turn))
+            list_push(&r->turns, &author->turn);
+    }
 }
 
 /* ── resolving ── */
@@ -188,10 +291,14 @@ static int resolve_target(struct host_instances *r, struct target *target, uint6
     struct resolve_result result;
     struct input *old = target->inputs; /* Freed last, so that the cache keeps the external names. */
     target->inputs = NULL;
-    int rc = publish_resolve(r->publisher, target->name, &callbacks, &result);
+    bool is_over_quota = !quota_admits_growth(r->registry, target->author->token, target->charged_bytes);
+    int rc = publish_resolve(r->publisher, target->name, is_over_quota, &callbacks, &result);
+    if (rc == 0 && is_over_quota && result.limit != NULL)
+        rc = wait_for_quota(r, target);
     free_inputs(r, old);
     list_remove(&target->zones.link);
     if (rc != 0) {
+        address_set_unref(result.addresses);
         list_push(&r->changed, &target->zones.link);
         return rc;
     }
@@ -221,10 +328,23 @@ int host_instances_resolve(struct host_instances *r, uint64_t now_ms)
     if (have_zones_changed(r))
         list_splice(&r->changed, &r->by_zones);
     r->zone_version = publish_zone_version(r->publisher);
+    struct author *relieved = find_relieved(r);
+    if (relieved != NULL) {
+        list_splice(&r->changed, &relieved->limited);
+        list_remove(&relieved->waiting);
+    }
+    distribute_changes(r);
     size_t cost = 0;
-    while (!list_is_empty(&r->changed) && cost < COST_PER_BATCH) {
-        const struct input *input = CONTAINER_OF(r->changed.next, struct input, link);
-        int rc = resolve_target(r, input->target, now_ms, &cost);
+    while (!list_is_empty(&r->turns) && cost < COST_PER_BATCH) {
+        struct author *author = CONTAINER_OF(r->turns.next, struct author, turn);
+        list_remove(&author->turn);
+        if (list_is_empty(&author->changed))
+            continue;
+        struct target *target = CONTAINER_OF(author->changed.next, struct input, link)->target;
+        int rc = resolve_target(r, target, now_ms, &cost);
+        set_charge(r, target, unpaid_bytes(target));
+        if (!list_is_empty(&author->changed))
+            list_push(&r->turns, &author->turn);
         if (rc != 0)
             return rc;
     }
@@ -235,38 +355,33 @@ bool host_instances_has_work(const struct host_instances *r)
 {
     if (r->targets.len == 0)
         return false;
-    return !list_is_empty(&r->changed) || !list_is_empty(&r->pending) || have_zones_changed(r);
+    bool has_queued = !list_is_empty(&r->changed) || !list_is_empty(&r->turns) || !list_is_empty(&r->pending);
+    return has_queued || have_zones_changed(r) || find_relieved(r) != NULL;
 }
 
 /* ── targets ── */
-
-static uint64_t hash_token(const struct host_instances *r, const struct instance_spec *spec)
-{
-    const char *token = spec_token(spec);
-    if (token == NULL)
-        return r->key;
-    return hash_text(token, r->key);
-}
 
 /* Finds the target of a spec, or creates it and queues it to be resolved. Returns NULL if out of memory. */
 static struct target *get_target(struct host_instances *r, const struct instance_spec *spec)
 {
     const char *host = spec->more->host;
-    uint64_t token_hash = hash_token(r, spec);
+    struct author *author = get_author(r, spec);
+    if (author == NULL)
+        return NULL;
     char name[HOST_NAME_LEN_MAX + 1];
     size_t len = strlen(host);
     for (size_t i = 0; i <= len; i++)
         name[i] = ascii_to_lower(host[i]);
-    uint64_t hash = hash_bytes(name, len, token_hash);
+    uint64_t hash = hash_bytes(name, len, author->node.hash);
     MAP_FOR_EACH_HASH (struct target, known, &r->targets, node, hash)
-        if (known->token_hash == token_hash && strcmp(known->name, name) == 0)
+        if (known->author == author && strcmp(known->name, name) == 0)
             return known;
 
     struct target *target = calloc(1, sizeof(*target) + len + 1);
     if (target == NULL)
         return NULL;
     memcpy(target->name, name, len + 1);
-    target->token_hash = token_hash;
+    target->author = author;
     target->owner = r;
     target->zones.target = target;
     list_init(&target->current);
@@ -285,6 +400,7 @@ static void release_target(struct host_instances *r, struct target *target)
     list_remove(&target->pending);
     if (!list_is_empty(&target->current))
         return;
+    set_charge(r, target, 0);
     free_inputs(r, target->inputs);
     list_remove(&target->zones.link);
     map_remove(&r->targets, &target->node);
@@ -322,8 +438,12 @@ void host_instances_free(struct host_instances *r)
 {
     if (r == NULL)
         return;
+    r->registry = NULL;
     MAP_FOR_EACH_SAFE (struct host_instance, entry, &r->instances, node)
         remove_entry(r, entry);
+    MAP_FOR_EACH_SAFE (struct author, author, &r->authors, node)
+        free(author);
+    map_fini(&r->authors);
     map_fini(&r->instances);
     map_fini(&r->targets);
     free(r);

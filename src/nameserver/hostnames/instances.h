@@ -14,11 +14,11 @@
 
 struct host_instances;
 
-/* Creates the tracker; `key` seeds its hash tables. The resolver cache and the publisher must outlive it.
- * Returns 0 or ERR_NOMEM. */
-int host_instances_new(struct host_cache *hosts, const struct publisher *p, uint64_t key,
+/* Creates the tracker; `key` seeds its hash tables. The resolver cache and the publisher must outlive it. It
+ * charges its memory to the tokens in `registry`. Returns 0 or ERR_NOMEM. */
+int host_instances_new(struct host_cache *hosts, const struct publisher *p, struct registry *registry, uint64_t key,
                        struct host_instances **out) MUST_CHECK;
-void host_instances_free(struct host_instances *r); /* Accepts NULL. Does not access the instances. */
+void host_instances_free(struct host_instances *r); /* Accepts NULL. Does not access the registry. */
 /* Takes note of an EFFECT_CHANGE, for the instance's own host name and for the names that lead to its service. Ignores
  * other effects. After ERR_NOMEM the instance is not tracked until host_instances_resync. */
 int host_instances_effect(struct host_instances *r, const struct effect *x) MUST_CHECK;

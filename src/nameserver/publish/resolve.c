@@ -17,6 +17,10 @@
 #define COST_MAX  100000 /* Ends a search among very many unhealthy instances. */
 #define NAME_COST 16     /* Looking up a name takes about as long as examining so many instances. */
 
+/* The limits for a token over its storage quota. The charge for any host name covers so much. */
+#define OVER_QUOTA_NAMES     4
+#define OVER_QUOTA_ADDRESSES HOST_ADDRESSES_MAX
+
 #define NOT_FOUND  "no service or static record has the name"
 #define NO_RECORDS "the name has no address records"
 #define NO_HEALTHY "the name has no healthy instance"
@@ -25,6 +29,7 @@
 #define TOO_LONG   "the name leads through more than 8 aliases in a row"
 #define TOO_MANY   "the name leads to too many other names or instances"
 #define TOO_LARGE  "the name has reached the limit of 1024 addresses"
+#define OVER_QUOTA "its token has exceeded its storage_quota"
 
 struct visit {
     uint64_t hash; /* Of the name. */
@@ -39,6 +44,7 @@ struct search {
     const struct resolve_callbacks *callbacks;
     struct resolve_result *result;
     int rc; /* Sticky error. */
+    size_t names_max, addresses_max;
     unsigned n_links;
     size_t n_visits;
     struct visit visits[RESOLVE_NAMES_MAX];
@@ -85,15 +91,15 @@ static const struct snapshot_domain *domain_of(const struct search *s, const str
 
 static bool is_full(const struct search *s)
 {
-    return s->found.n_v4 == RESOLVE_ADDRESSES_MAX || s->found.n_v6 == RESOLVE_ADDRESSES_MAX;
+    return s->found.n_v4 == s->addresses_max || s->found.n_v6 == s->addresses_max;
 }
 
 /* Adds an address of 4 or 16 bytes, if there is room. */
 static void add_address(struct search *s, const uint8_t *address, size_t len)
 {
-    if (len == sizeof(s->v4[0]) && s->found.n_v4 < RESOLVE_ADDRESSES_MAX)
+    if (len == sizeof(s->v4[0]) && s->found.n_v4 < s->addresses_max)
         memcpy(s->v4[s->found.n_v4++], address, len);
-    else if (len == sizeof(s->v6[0]) && s->found.n_v6 < RESOLVE_ADDRESSES_MAX)
+    else if (len == sizeof(s->v6[0]) && s->found.n_v6 < s->addresses_max)
         memcpy(s->v6[s->found.n_v6++], address, len);
     s->result->cost++;
 }
@@ -339,7 +345,7 @@ static bool search_name(struct search *s, const struct dns_name *name)
     }
     if (s->n_links == RESOLVE_LINKS_MAX)
         return fail_at_limit(s, TOO_LONG);
-    if (s->n_visits == RESOLVE_NAMES_MAX)
+    if (s->n_visits == s->names_max)
         return fail_at_limit(s, TOO_MANY);
 
     struct visit *visit = &s->visits[s->n_visits++];
@@ -355,8 +361,8 @@ static bool search_name(struct search *s, const struct dns_name *name)
     return visit->has_address;
 }
 
-int publish_resolve(const struct publisher *p, const char *host, const struct resolve_callbacks *callbacks,
-                    struct resolve_result *out)
+int publish_resolve(const struct publisher *p, const char *host, bool is_over_quota,
+                    const struct resolve_callbacks *callbacks, struct resolve_result *out)
 {
     struct search s; /* Not zeroed, because of the size of its arrays. */
     s.p = p;
@@ -364,6 +370,8 @@ int publish_resolve(const struct publisher *p, const char *host, const struct re
     s.callbacks = callbacks;
     s.result = out;
     s.rc = 0;
+    s.names_max = is_over_quota ? OVER_QUOTA_NAMES : RESOLVE_NAMES_MAX;
+    s.addresses_max = is_over_quota ? OVER_QUOTA_ADDRESSES : RESOLVE_ADDRESSES_MAX;
     s.n_links = 0;
     s.n_visits = 0;
     s.found = (struct address_set){.v4 = s.v4, .v6 = s.v6, .ttl_max_s = UINT32_MAX};
@@ -371,11 +379,13 @@ int publish_resolve(const struct publisher *p, const char *host, const struct re
 
     const struct dns_name name = parse_host(host);
     bool has_address = search_name(&s, &name);
+    if (is_full(&s))
+        out->limit = TOO_LARGE;
+    if (is_over_quota && out->limit != NULL)
+        out->reason = out->limit = OVER_QUOTA;
     if (s.rc != 0 || !has_address)
         return s.rc;
     out->reason = NULL;
-    if (is_full(&s))
-        out->limit = TOO_LARGE;
     out->addresses = address_set_new(&s.found);
     if (out->addresses == NULL)
         return ERR_NOMEM;

@@ -27,10 +27,10 @@ struct resolve_result {
     size_t cost;                   /* The names and instances that were examined, as a measure of the time taken. */
 };
 
-/* Resolves a valid host name. publish_flush must have succeeded since the last change of the registry. Returns 0 or
- * ERR_NOMEM. */
-int publish_resolve(const struct publisher *p, const char *host, const struct resolve_callbacks *callbacks,
-                    struct resolve_result *out) MUST_CHECK;
+/* Resolves a valid host name, with much lower limits if its token `is_over_quota`. publish_flush must have succeeded
+ * since the last change of the registry. Returns 0 or ERR_NOMEM. */
+int publish_resolve(const struct publisher *p, const char *host, bool is_over_quota,
+                    const struct resolve_callbacks *callbacks, struct resolve_result *out) MUST_CHECK;
 /* Returns a number that changes whenever the domains or the static names may have changed. */
 uint64_t publish_zone_version(const struct publisher *p);
 

@@ -25,8 +25,8 @@ int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
 }
 
 /* There are no local domains, so every name is external. */
-int publish_resolve(const struct publisher *p, const char *host, const struct resolve_callbacks *callbacks,
-                    struct resolve_result *out)
+int publish_resolve(const struct publisher *p, const char *host, bool is_over_quota,
+                    const struct resolve_callbacks *callbacks, struct resolve_result *out)
 {
     const struct host_addresses *found;
     *out = (struct resolve_result){.cost = 1};
@@ -230,7 +230,7 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
     must(store_memory.open(NULL, NULL, NULL, &w->store, &e) == 0);
     must(health_new(16, 1, w->time.now_ms, &w->health) == 0);
     must(host_cache_new(1, w->time.mono_ms, &w->host_cache) == 0);
-    must(host_instances_new(w->host_cache, (struct publisher *)w, 1, &w->host_instances) == 0);
+    must(host_instances_new(w->host_cache, (struct publisher *)w, w->registry, 1, &w->host_instances) == 0);
     must(changelog_new(PROTOCOL_FIXTURE_HISTORY, registry_revision(w->registry), &w->changelog) == 0);
     must(alert_tracker_new(PROTOCOL_FIXTURE_HISTORY, 1, w->registry, &w->alert_events) == 0);
     list_init(&w->querylog.readers);

@@ -286,6 +286,33 @@ int quota_admit_waiting(struct registry *r, struct op *op, uint64_t now_ms, stru
     return 0;
 }
 
+/* ── derived data ── */
+
+void quota_recharge(struct registry *r, const char *token, uint64_t old_bytes, uint64_t new_bytes)
+{
+    struct account *a = account_find(&r->accounts, token);
+    if (a == NULL)
+        return;
+    account_release(a, old_bytes);
+    a->stored_bytes += new_bytes;
+}
+
+bool quota_is_exceeded(const struct registry *r, const char *token)
+{
+    const struct account *a = account_find(&r->accounts, token);
+    struct quota quota;
+    return a != NULL && accounts_quota(&r->accounts, token, &quota) && account_storage(a) > quota.storage_bytes;
+}
+
+bool quota_admits_growth(const struct registry *r, const char *token, uint64_t old_bytes)
+{
+    const struct account *a = account_find(&r->accounts, token);
+    struct quota quota;
+    if (a == NULL || !accounts_quota(&r->accounts, token, &quota))
+        return true;
+    return account_storage(a) <= quota.storage_bytes + quota.storage_bytes / HEADROOM_DIVISOR + old_bytes;
+}
+
 /* ── writes in flight ── */
 
 /* Returns whether an operation that is being sent writes a change that its client has asked for. */

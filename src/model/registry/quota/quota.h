@@ -33,6 +33,17 @@ int quota_admit_change(struct registry *r, const struct actor *actor, uint64_t n
 /* For the end of a drain, override or silence, or a better check status. These may use a second burst. */
 int quota_admit_recovery(struct registry *r, const struct actor *actor, uint64_t now_ms, struct err *x) MUST_CHECK;
 
+/* The storage of a token also includes what this node derives from its instances, such as the addresses of aliases.
+ * In these functions, `token` is a token name. */
+
+/* Replaces a charge of `old_bytes` with one of `new_bytes`. It cannot be refused. */
+void quota_recharge(struct registry *r, const char *token, uint64_t old_bytes, uint64_t new_bytes);
+/* Returns whether the token uses more than its storage quota. */
+bool quota_is_exceeded(const struct registry *r, const char *token);
+/* Returns whether the token may replace a charge of `old_bytes` with a larger one. Like a health update, that may
+ * exceed the quota by a fraction, so that a token at its quota keeps what it has. */
+bool quota_admits_growth(const struct registry *r, const char *token, uint64_t old_bytes);
+
 /* Counts the write of a setting or a silence of `len` bytes towards the rate of its actor, which may be NULL. */
 void quota_count_value(struct registry *r, const struct actor *actor, size_t len, uint64_t now_ms);
 

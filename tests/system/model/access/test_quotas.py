@@ -7,6 +7,7 @@ import pytest
 
 from access_fixture import connect, private_file, run, secret, token_file
 from http_client import http_request, metrics
+from listing import listed
 from memory import MEASURED, resident_kb, scaled_kb
 from quota_fixture import LARGE, MIB, dotted_tags, until_refused, usage
 from resp_client import Error
@@ -155,3 +156,40 @@ def test_nodes_share_the_usage_of_a_token(cluster, tmp_path):
         assert "write rate quota" in error
         for client in (first, second):  # One of them gets the error from its peer.
             assert "QUOTA" in str(client.call("REPORT", "payroll", "a", "passing"))
+
+
+def test_aliases_are_charged_for_their_addresses(server, tmp_path):
+    """The target grows after the aliases were admitted. Each has another host name, so that they share nothing."""
+    def set_quota(size):
+        return token_file(tmp_path, writer=f"write=* read=* storage_quota={size}")
+
+    def register_all(client, rows):
+        pipe = s.redis(password=secret(client)).pipeline(transaction=False)
+        for row in rows:
+            pipe.execute_command("REGISTER", *row)
+        pipe.execute()
+
+    def incomplete():
+        with connect(s, "admin") as c:
+            return [row["id"] for row in listed(c, "app") if "storage_quota" in (row.get("incomplete") or "")]
+
+    def n_addresses(id):
+        return len(s.query_records(s.name(id, "app"), "AAAA", tcp=True))
+
+    s = server(options={"access.tokens": set_quota("1m")})
+    register_all("admin", [(f"via{i}", s.name("db"), 80) for i in range(200)])
+    register_all("writer", [("app", s.name(f"via{i}"), 80, "ID", f"a{i}") for i in range(200)])
+    plain = usage(s, "writer")["stored_bytes"]
+    register_all("admin", [("db", f"fd00::{i + 1:x}", 80) for i in range(500)])
+    limited = wait_until(incomplete)[0]
+    wait_until(lambda: n_addresses(limited) == 8)
+    assert MIB < usage(s, "writer")["stored_bytes"] < MIB * 1.1
+    assert run(s, "writer", "REGISTER more 10.0.0.1 80").startswith("QUOTA")
+
+    set_quota("4m")
+    s.signal(signal.SIGHUP)
+    wait_until(lambda: usage(s, "writer")["stored_bytes"] > plain + 200 * 7500 and n_addresses(limited) == 500)
+    with connect(s, "writer") as c:
+        for i in range(200):
+            c.call("DEREGISTER", "app", f"a{i}")
+    assert usage(s, "writer")["stored_bytes"] == 0

@@ -29,7 +29,7 @@ static void start(const char *zone, struct service_policy policy)
 {
     dns_fixture_init(&f, &(struct dns_fixture_options){.domains = {"t"}, .zones = {zone}, .policy = policy});
     assert_int_equal(host_cache_new(1, f.now_ms, &cache), 0);
-    assert_int_equal(host_instances_new(cache, f.publisher, 1, &hosts), 0);
+    assert_int_equal(host_instances_new(cache, f.publisher, f.registry, 1, &hosts), 0);
     f.change = on_change;
 }
 
@@ -294,6 +294,27 @@ static void many_names_are_resolved_in_batches(void **state)
     assert_int_equal(count_answers("app.t", DNS_A), RESOLVE_NAMES_MAX - 1);
 }
 
+static void tokens_take_turns(void **state)
+{
+    start(NULL, plain);
+    add_many("db", 1000, NULL);
+    for (unsigned k = 0; k < 200; k++) {
+        char id[16], host[32];
+        snprintf(id, sizeof(id), "i%u", k);
+        snprintf(host, sizeof(host), "via%u.t", k);
+        dns_fixture_add(&f, "many", &(struct test_instance){.id = id, .address = host, .author = "remote:busy"});
+        *strchr(host, '.') = '\0';
+        dns_fixture_add(&f, host, &(struct test_instance){.id = "a", .address = "db.t", .author = "remote:busy"});
+    }
+    dns_fixture_add(&f, "app", &(struct test_instance){.id = "a", .address = "web.t", .author = "remote:quiet"});
+    settle();
+    dns_fixture_remove(&f, "db", "i0");
+    add("web", "a", "10.1.0.1");
+    run_round();
+    assert_true(host_instances_has_work(hosts));
+    assert_string_equal(describe("app", "a"), "10.1.0.1");
+}
+
 static void failed_allocation_is_retried(void **state)
 {
     start("sql CNAME db\n", plain);
@@ -326,6 +347,7 @@ int main(void)
         TEST(ttl_is_no_longer_than_that_of_the_target),
         TEST(large_target_is_limited_and_shared),
         TEST(many_names_are_resolved_in_batches),
+        TEST(tokens_take_turns),
         TEST(failed_allocation_is_retried),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
