@@ -15,7 +15,6 @@
 #include "api/resp/listing.h"
 #include "api/resp/watch.h"
 #include "base/array.h"
-#include "base/text/ascii.h"
 #include "base/text/nearest.h"
 #include "base/text/number.h"
 
@@ -201,26 +200,13 @@ enum command_outcome command_ok(struct command_call *call)
     return COMMAND_REPLIED;
 }
 
-/* Recognizes the request line of HTTP, such as "POST / HTTP/1.1", and its Host header. */
-static bool is_http(const struct command_call *call)
-{
-    static const char version[] = "HTTP/1.";
-    bool is_request_line = call->argc == 3 && ascii_has_prefix(call->argv[2].text, version);
-
-    return is_request_line || command_is(&call->argv[0], "host:");
-}
-
-/* Replies with an error that suggests the closest command. Returns COMMAND_CLOSE if the request looks like HTTP. */
+/* Replies with an error that suggests the closest command. */
 static enum command_outcome reply_unknown(struct command_call *call)
 {
     const struct resp_arg *arg = &call->argv[0];
     struct nearest near;
     const char *name;
 
-    if (is_http(call)) {
-        command_fail(call, ERR_BADARG, "this port speaks the rollcall protocol (RESP), not HTTP");
-        return COMMAND_CLOSE;
-    }
     nearest_init(&near, arg->text);
     for (size_t i = 0; i < TABLE_LEN; i++)
         nearest_offer(&near, table[i].name);

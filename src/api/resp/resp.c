@@ -10,6 +10,7 @@
 
 #include <stdbool.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/minmax.h"
 #include "base/text/ascii.h"
@@ -222,8 +223,30 @@ static int split_line(const char *line, size_t len, struct resp_request *rq, str
     }
 }
 
+static bool starts_with(const char *text, const char *end, const char *prefix)
+{
+    size_t len = strlen(prefix);
+    return (size_t)(end - text) >= len && strncasecmp(text, prefix, len) == 0;
+}
+
+/* Recognizes the request line of HTTP, such as "POST / HTTP/1.1", and its Host header. A web page chooses the path and
+ * the host name, so quotes must have no meaning here. */
+static bool is_http(const char *line, size_t len)
+{
+    const char *end = line + len;
+    const char *before_path = memchr(line, ' ', len);
+
+    if (starts_with(line, end, "host:"))
+        return true;
+    if (before_path == NULL)
+        return false;
+    const char *after_path = memchr(before_path + 1, ' ', (size_t)(end - before_path) - 1);
+    return after_path != NULL && starts_with(after_path, end, " HTTP/1.");
+}
+
 /* Parses an inline request into `rq`. Returns ERR_MORE, with the progress in `p`, until its newline has arrived. Sets
- * rq->consumed even if the line cannot be split, so that the caller can skip it, but not if it exceeds `max`. */
+ * rq->consumed even if the line cannot be split, so that the caller can skip it, but not if it exceeds `max` or
+ * is HTTP, whose body must not run. */
 static int parse_line(struct resp_progress *p, char *data, size_t len, size_t max, struct resp_request *rq,
                       struct err *e)
 {
@@ -240,6 +263,8 @@ static int parse_line(struct resp_progress *p, char *data, size_t len, size_t ma
     end = (size_t)(nl - data);
     if (end >= max)
         return too_long(max, e);
+    if (is_http(data, end))
+        return err_set(e, ERR_BADARG, "this port speaks the rollcall protocol (RESP), not HTTP");
     rq->consumed = end + 1;
     if (end > 0 && data[end - 1] == '\r')
         end--;

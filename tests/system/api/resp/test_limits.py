@@ -66,11 +66,13 @@ def test_invalid_request_is_rejected_and_skipped(server, noise):
         assert c.read() == "PONG"
 
 
-def test_http_request_is_rejected(server):
+@pytest.mark.parametrize("head", [b"POST / HTTP/1.1\r\nHost: 127.0.0.1", b"POST /' HTTP/1.1\r\nHost: a'b",
+                                  b'POST /"a"b HTTP/1.0', b"POST /\0 HTTP/1.1", b"Host: a'b"])
+def test_http_request_is_rejected(server, head):
     """A web page can make a browser post to a loopback port: the body must not be run."""
     s = server()
     with connect(s) as c:
-        c.send_raw(b"POST / HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 30\r\n\r\nREGISTER evil 10.0.0.1 80\r\n")
+        c.send_raw(head + b"\r\nContent-Length: 30\r\n\r\nREGISTER evil 10.0.0.1 80\r\n")
         assert "not HTTP" in c.read()
         assert c.is_closed()
     assert s.call("LIST") == []
