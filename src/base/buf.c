@@ -125,7 +125,8 @@ const char *buf_cstr(struct buf *b)
     return (const char *)b->data;
 }
 
-/* Returns the JSON escape sequence for `c` (RFC 8259 section 7), or NULL if it needs none. */
+/* Returns the JSON escape sequence for the code point `c` (RFC 8259 section 7), or NULL if it needs none. DEL and the
+ * C1 controls are escaped too, because a terminal may obey them. */
 static const char *json_escape(uint8_t c, char out[8])
 {
     switch (c) {
@@ -140,7 +141,7 @@ static const char *json_escape(uint8_t c, char out[8])
     case '\t':
         return "\\t";
     default:
-        if (c >= 0x20 && c != 0x7f)
+        if ((c >= 0x20 && c < 0x7f) || c >= 0xa0)
             return NULL;
         snprintf(out, 8, "\\u%04x", c);
         return out;
@@ -173,7 +174,8 @@ void buf_json_string(struct buf *b, const char *s, size_t len)
             n = 1;
             continue;
         }
-        const char *escaped = json_escape(p[i], hex);
+        bool is_below_u00c0 = n == 1 || p[i] == 0xc2; /* The last byte is then the code point. */
+        const char *escaped = is_below_u00c0 ? json_escape(p[i + n - 1], hex) : NULL;
         if (escaped != NULL)
             buf_puts(b, escaped);
         else

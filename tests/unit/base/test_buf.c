@@ -109,6 +109,8 @@ static void json_strings_are_escaped(void **state)
     ASSERT_JSON("plain /text", "\"plain /text\"");
     ASSERT_JSON("a\"b\\c\n\r\t", "\"a\\\"b\\\\c\\n\\r\\t\"");
     ASSERT_JSON("\x01\x1f\x7f", "\"\\u0001\\u001f\\u007f\"");
+    ASSERT_JSON("\xc2\x80\xc2\x9b\xc2\x9f", "\"\\u0080\\u009b\\u009f\"");
+    ASSERT_JSON("\xc2\xa0\xc3\x9b", "\"\xc2\xa0\xc3\x9b\"");
     ASSERT_JSON("nul\0in", "\"nul\\u0000in\"");
     ASSERT_JSON("gr\xc3\xbc\xc3\x9f \xe2\x82\xac \xf0\x9f\x98\x80",
                 "\"gr\xc3\xbc\xc3\x9f \xe2\x82\xac \xf0\x9f\x98\x80\"");
