@@ -44,23 +44,14 @@ static void on_cost(void *arg, uint64_t probe, enum probe_cost cost)
     health_set_cost(inventory_scheduler(c->inventory), probe, cost);
 }
 
-/* Starts a script. Like Consul, it looks for a program without a slash in PATH, which env(1) does. */
 static int start_script(struct checker *c, struct inventory_probe *p, struct err *e)
 {
-    char env[] = "/usr/bin/env";
-    size_t n = 0;
-    while (p->argv[n] != NULL)
-        n++;
-    char **argv = xcalloc(n + 2, sizeof(*argv));
-    argv[0] = env;
-    memcpy(argv + 1, p->argv, n * sizeof(*argv));
     struct program program = c->script;
-    program.argv = strchr(p->argv[0], '/') != NULL ? argv + 1 : argv;
+    program.argv = (char **)(uintptr_t)p->argv;
     program.timeout_ms = UINT32_MAX; /* The check has a timeout. */
     p->job.program = &program;
     int rc = prober_start(c->prober, &p->job, e);
     p->job.program = NULL;
-    free(argv);
     return rc;
 }
 

@@ -164,6 +164,25 @@ static void set_limits(void)
         fail("lower the file descriptor limit", "");
 }
 
+/* Executes the program, or exits. Like Consul, it looks for a name without a slash in the program's PATH.
+ *
+ * A whole command line or a variable in argv[0] is a common mistake. The error reaches the server and its readers, so
+ * it omits the part that may be a secret. */
+static _Noreturn void execute(const struct program *p, char *const *env)
+{
+    char *name = p->argv[0];
+    environ = (char **)(uintptr_t)env;
+    if (strchr(name, '/') != NULL)
+        execv(name, p->argv);
+    else
+        execvp(name, p->argv);
+    size_t len = strcspn(name, " \t\n=");
+    if (name[len] == '\0')
+        fail("run ", name);
+    name[len] = '\0';
+    fail("run a program whose name has a space or = after ", name);
+}
+
 /* Runs in the forked child: isolates it from the server and executes the program. Exits with status 127 if a step fails
  * or if `parent` has already died. */
 static _Noreturn void child_main(const struct program *p, char *const *env, int input, int output, pid_t parent)
@@ -183,8 +202,7 @@ static _Noreturn void child_main(const struct program *p, char *const *env, int 
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 || getppid() != parent)
         fail("set the parent-death signal", "");
     set_signals();
-    execve(p->argv[0], p->argv, env);
-    fail("run ", p->argv[0]);
+    execute(p, env);
 }
 
 pid_t program_child_fork(const struct program *p, char *const *env, int input, int output)

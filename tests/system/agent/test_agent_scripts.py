@@ -90,6 +90,17 @@ def test_no_script_runs_while_its_user_can_open_the_token_or_the_socket(server, 
         wait_states(s, "web", "passing")
 
 
+@pytest.mark.parametrize("args", [["/bin/true --password hunter2"], ["true hunter2"], ["PASSWORD=hunter2 true"],
+                                  ["PASSWORD=hunter2/x", "true"], ["missing", "hunter2"], ["/missing", "hunter2"]])
+def test_a_script_that_cannot_start_keeps_its_arguments_secret(server, start_agent, files, args):
+    s = server()
+    put(files, "web.json", {**script(""), "check": {"args": args, "interval": "100ms"}})
+    start_agent(s)
+    [web] = wait_states(s, "web", "critical")
+    assert outputs(web)[0].startswith("exit 127: cannot run ")
+    assert "hunter2" not in f"{web} {s.call('LIST', 'web', 'SECRETS')} {s.call('EVENTS')} {s.log()}"
+
+
 def test_a_new_token_is_guarded_even_if_the_server_rejects_it(server, start_agent, files, public, tmp_path):
     s = server()
     put(files, "web.json", script("true"))
