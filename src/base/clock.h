@@ -8,8 +8,14 @@
 struct loop_time {
     uint64_t now_ms;  /* Lease clock; see struct lease_clock. */
     uint64_t mono_ms; /* monotonic clock */
-    uint64_t wall_us; /* Unix time in microseconds. */
+    uint64_t wall_us; /* Unix time in microseconds. In a cluster, it follows the peers if the host's clock is wrong. */
+    int64_t skew_ms;  /* How far the host's clock is ahead of wall_us. */
 };
+
+static inline uint64_t loop_time_host_us(const struct loop_time *t) /* The wall clock without the correction. */
+{
+    return t->wall_us + (uint64_t)t->skew_ms * 1000;
+}
 
 static inline uint64_t clock_earlier(uint64_t a, uint64_t b) /* Both times must use the same clock and unit. */
 {

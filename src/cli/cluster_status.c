@@ -141,10 +141,25 @@ void cluster_summary_warn(const struct cluster_summary *f, void (*callback)(void
         warn_member(f, f->members[i], callback, arg);
 }
 
-/* Calls `callback` for each node whose settings differ from those of the others. `nodes` is the reply to NODES. */
+static void warn_clock(const struct reply *node, void (*callback)(void *arg, const char *text), void *arg)
+{
+    char text[INFO_ITEM_TEXT_MAX + 100];
+    long long ahead_s = reply_field_number(node, "clock_ahead_seconds", 0);
+    long long behind_s = reply_field_number(node, "clock_behind_seconds", 0);
+    if (ahead_s == 0 && behind_s == 0)
+        return;
+    snprintf(text, sizeof(text), "the clock of node %s is %lld s %s the cluster's; synchronise the hosts with NTP",
+             reply_field_text(node, "name", "?"), ahead_s != 0 ? ahead_s : behind_s,
+             ahead_s != 0 ? "ahead of" : "behind");
+    callback(arg, text);
+}
+
+/* Calls `callback` for each node whose clock or settings differ from those of the others. `nodes` is the reply to
+ * NODES. */
 static void warn_differences(const struct reply *nodes, void (*callback)(void *arg, const char *text), void *arg)
 {
     for (const struct reply *node = nodes->items; node != NULL && node < nodes->items + nodes->n; node++) {
+        warn_clock(node, callback, arg);
         const struct reply *differences = reply_field(node, "differences");
         if (differences == NULL || differences->n == 0)
             continue;

@@ -19,6 +19,7 @@ libcluster_a_SOURCES = \
 	src/cluster/health/silent_clients.h \
 	src/cluster/health/stand_in.c \
 	src/cluster/health/stand_in.h \
+	src/cluster/membership/clock.c \
 	src/cluster/membership/copies.c \
 	src/cluster/membership/heartbeat.c \
 	src/cluster/membership/leader.c \

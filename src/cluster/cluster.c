@@ -206,6 +206,8 @@ void cluster_set_timing(struct cluster *c, const struct cluster_options *o)
 void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us)
 {
     context_begin(&c->ctx, boot_ms, wall_us);
+    if (clock_begin(c->membership))
+        cluster_store_reread_blocks(c->store);
     if (cluster_store_knows_format(c->store))
         session_begin(c->membership, cluster_store_age_ms(c->store));
     cluster_store_begin(c->store);
@@ -215,6 +217,11 @@ void cluster_begin(struct cluster *c, uint64_t boot_ms, uint64_t wall_us)
     cluster_store_run_tasks(c->store);
     etcd_members_begin(&c->etcd_members);
     session_continue_leaving(c->membership, cluster_store_is_writing_kv(c->store));
+}
+
+int64_t cluster_clock_skew_ms(const struct cluster *c)
+{
+    return c->ctx.skew_ms;
 }
 
 uint64_t cluster_next_ms(const struct cluster *c)
@@ -262,8 +269,12 @@ static bool accepts_ping(const struct cluster *c, const char *sender)
 
 bool cluster_receive(struct cluster *c, const struct proxy_request *q)
 {
-    if (q->kind == PEER_PING)
+    if (q->kind == PEER_PING) {
+        struct node *sender = node_find(c->membership, q->from);
+        if (sender != NULL && !node_is_self(sender))
+            clock_receive(sender, q->value);
         return accepts_ping(c, q->from);
+    }
     const struct node *from = node_find_or_recall(c->membership, q->from);
     if (from == NULL || c->health == NULL)
         return true;

@@ -61,7 +61,7 @@ void context_begin(struct cluster_context *ctx, uint64_t boot_ms, uint64_t wall_
 {
     ctx->now_ms = boot_ms;
     ctx->wall_us = wall_us;
-    ctx->wall_ms = wall_us / 1000;
+    ctx->wall_ms = ctx->own_wall_ms = wall_us / 1000;
     ctx->next_ms = UINT64_MAX;
 }
 

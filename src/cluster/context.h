@@ -19,8 +19,10 @@ struct cluster_context {
     struct cluster_deps deps;
     struct rng rng;
 
-    uint64_t now_ms; /* Start of this event loop iteration, on a clock that includes suspended time. */
-    uint64_t wall_ms, wall_us;
+    uint64_t now_ms;           /* Start of this event loop iteration, on a clock that includes suspended time. */
+    uint64_t wall_ms, wall_us; /* The cluster's wall clock (membership/clock.c). */
+    uint64_t own_wall_ms;      /* This host's, which is skew_ms ahead. */
+    int64_t skew_ms;
     uint64_t next_ms; /* When the next iteration is due. */
 
     char etcd_error[ERR_TEXT_MAX]; /* Why etcd is failing, or "". */

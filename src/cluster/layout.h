@@ -23,7 +23,7 @@
 #define KEY_EPOCH "epoch"
 /* + KEY: key-value state outside the registry (store_vtable.kv_put). */
 #define KEY_STATE "state/"
-/* + NODE: address, token, incarnation and feature level. Attached to the node's session, which is an etcd lease. */
+/* + NODE: address, token, incarnation, feature level and clock skew. Attached to the node's etcd session. */
 #define KEY_NODES "nodes/"
 /* + NODE: a copy of the latest node key, which outlasts the session. */
 #define KEY_HOLDERS "holders/"

@@ -43,7 +43,7 @@ tests_sim_test_cluster_node_LDADD = $(IO_LIBS)
 tests_sim_test_cluster_node_LDFLAGS = $(WRAP_HEAP) \
 	-Wl,--wrap=etcd_open,--wrap=etcd_client_free,--wrap=etcd_client_check_certificates,--wrap=peers_new \
 	-Wl,--wrap=peers_free,--wrap=peers_flush,--wrap=peers_counts,--wrap=random_u64 \
-	-Wl,--wrap=clock_mono_ms,--wrap=gethostname,--wrap=main_loop_wake \
+	-Wl,--wrap=clock_mono_ms,--wrap=gethostname,--wrap=main_loop_wake,--wrap=main_loop_set_skew \
 	-Wl,--wrap=ev_break,--wrap=sd_notify_send,--wrap=log_event,--wrap=pthread_create \
 	-Wl,--wrap=pthread_join,--wrap=sqlite_copy_write,--wrap=sqlite_copy_read,--wrap=answer_db_set_view \
 	-Wl,--wrap=publish_nodes,--wrap=alerting_report,--wrap=alerting_check_certificate,--wrap=alerting_load_value \

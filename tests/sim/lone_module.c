@@ -99,6 +99,10 @@ FAKE(int, gethostname, char *name, size_t size)
     return 0;
 }
 
+FAKE(void, main_loop_set_skew, struct main_loop *loop, int64_t skew_ms)
+{
+}
+
 FAKE(void, main_loop_wake, void *loop)
 {
     node->is_woken = true;

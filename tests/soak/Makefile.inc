@@ -30,7 +30,7 @@ clean-drill:
 
 # LD_PRELOAD library that injects disk faults. It is built without sanitizers because it loads before their runtime.
 # The prefix "lib" prevents Python from importing it in place of fault_disk.py in an in-tree build.
-EXTRA_DIST += tests/lib/fakes/fault_disk.c
+EXTRA_DIST += tests/lib/fakes/fault_disk.c tests/lib/fakes/skewed_clock.c
 if FULL_BUILD
 check_DATA += tests/lib/fakes/libfault_disk.so
 endif

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "platform/config/digest.h"
 #include "api/render/render.h"
 
@@ -121,6 +122,8 @@ static void write_node(struct writer *w, const struct comparison *c, const struc
     writer_bool(w, "leader", report.is_leader);
     writer_bool(w, "self", node == nodes->self);
     writer_number(w, "instances", report.n_instances);
+    writer_number(w, "clock_ahead_seconds", (uint64_t)MAX(report.clock_skew_s, 0));
+    writer_number(w, "clock_behind_seconds", (uint64_t)MAX(-report.clock_skew_s, 0));
     write_differences(w, c, node);
     writer_close_map(w);
 }

@@ -208,8 +208,8 @@ static void read_timing(const struct config_etcd *c, struct cluster_options *out
     out->grace_ms = c->node_grace_ms;
 }
 
-/* Creates n->cluster from the configuration. The identity, the etcd client and the peers must be set. Returns 0, ERR_IO or
- * the error of cluster_new. */
+/* Creates n->cluster from the configuration. The identity, the etcd client and the peers must be set. Returns 0,
+ * ERR_IO or the error of cluster_new. */
 static int make_cluster(struct local_node *n, struct err *e)
 {
     struct cluster_options o = {
@@ -407,7 +407,8 @@ static void log_name_conflict(const struct local_node *n)
  * that DNS serves, or shuts the server down if another process has the node name. */
 static void begin_iteration(struct local_node *n)
 {
-    cluster_begin(n->cluster, n->time->mono_ms, n->time->wall_us);
+    cluster_begin(n->cluster, n->time->mono_ms, loop_time_host_us(n->time));
+    main_loop_set_skew(n->deps.main_loop, cluster_clock_skew_ms(n->cluster));
     update_nodes(n);
     if (n->has_new_addresses)
         registry_set_host(core_deps(n->late.core)->registry, n->name, &n->own_addresses, n->time->now_ms);
@@ -454,7 +455,7 @@ static void on_event(void *self, enum module_event event)
     } else if (event == MODULE_ADDRESSES_CHANGED) {
         read_own_addresses(n);
     } else if (event == MODULE_RETAKE) { /* An upgrade has failed, so this process continues. */
-        cluster_reclaim_name(n->cluster, n->time->wall_us);
+        cluster_reclaim_name(n->cluster, loop_time_host_us(n->time));
     } else if (event == MODULE_FINISH) { /* An upgrade has succeeded, so the new process serves. */
         n->is_leaving = cluster_resign(n->cluster, on_resigned, n);
     } else if (event == MODULE_LEAVE) { /* The process exits, and none replaces it. */

@@ -64,7 +64,7 @@ static void load(struct local_node *n)
     if (s->file.damage[0] != '\0')
         log_event(LOG_LEVEL_ERROR, "snapshot_damaged", "file", s->path, "reason", s->file.damage, "impact",
                   "instances may be missing from DNS until etcd is reachable", NULL);
-    uint64_t wall_ms = n->time->wall_us / 1000;
+    uint64_t wall_ms = loop_time_host_us(n->time) / 1000;
     uint64_t age_ms = 0;
     if (wall_ms > s->file.wall_ms)
         age_ms = wall_ms - s->file.wall_ms;
@@ -108,7 +108,7 @@ static void begin_save(struct local_node *n)
         return;
     if (st.age_ms == UINT64_MAX)
         return; /* Data that etcd has never confirmed must not replace a snapshot or reset its age. */
-    s->file.wall_ms = n->time->wall_us / 1000 - st.age_ms;
+    s->file.wall_ms = loop_time_host_us(n->time) / 1000 - st.age_ms;
     s->file.revision = st.applied_revision;
     buf_reset(&s->file.nodes);
     cluster_save_nodes(n->cluster, &s->file.nodes);

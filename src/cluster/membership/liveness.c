@@ -25,6 +25,7 @@ static bool report_owner(const struct node_list *list, const struct owner *owner
                                 .is_leader = n == leader_node(m),
                                 .is_forgotten = n->is_forgotten,
                                 .digest = n->digest,
+                                .clock_skew_s = node_has_session(n) ? n->clock_skew_s : 0,
                                 .n_instances = n->n_instances};
     return node_is_listed(n);
 }

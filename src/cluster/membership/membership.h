@@ -35,6 +35,12 @@ struct heartbeat {
     bool is_silent;         /* is_silent_to_self, and a peer agrees. */
 };
 
+/* What this node knows of another one's wall clock; see clock.c. */
+struct peer_clock {
+    int64_t origin_ms, unconfirmed_ms;
+    uint64_t received_ms, expiry_ms;
+};
+
 /* A cluster node, possibly this one. Freed only with the membership, because the registry holds pointers to `owner`.
  * Other parts only read it. */
 struct node {
@@ -54,7 +60,9 @@ struct node {
     char forget_mark[PEER_TOKEN_MAX]; /* See store/forget.c; "" if there is none. */
     bool is_forgotten;                /* By that mark, the node is gone on purpose, or its current process will go. */
     char *digest;                     /* Its settings that should agree (platform/config/digest.h), or NULL; owned. */
+    int64_t clock_skew_s;             /* From its node key: how far its host's clock is ahead. */
     struct heartbeat heartbeat;
+    struct peer_clock clock;
     char name[];
 };
 
@@ -160,6 +168,12 @@ struct etcd_compare leader_compare(const struct membership *m, char key[KEY_MAX]
 /* Starts to delete the key `leader` if it belongs to this process's session, and returns true; `done` later receives
  * the result. Otherwise returns false without calling `done`. */
 bool leader_resign(struct membership *m, etcd_txn_done *done, void *arg);
+
+/* ── the wall clock ── */
+
+void clock_receive(struct node *from, uint64_t wall_ms); /* Takes note of the time in a peer's ping. */
+/* Corrects the context's wall clock, after context_begin. Returns true if the correction has changed. */
+bool clock_begin(struct membership *m);
 
 /* ── failed nodes ── */
 

@@ -17,7 +17,9 @@ static void request(const struct node *to, struct proxy_request q, uint32_t time
 
 void node_ping(const struct node *n, peer_done_fn *done, void *arg)
 {
-    request(n, (struct proxy_request){.kind = PEER_PING, .service = "", .id = ""}, PING_MS, done, arg);
+    const struct proxy_request q = {
+        .kind = PEER_PING, .service = "", .id = "", .value = n->membership->ctx->own_wall_ms};
+    request(n, q, PING_MS, done, arg);
 }
 
 /* Called when a message has been acknowledged or has failed. A reply shows that this node is not isolated. */

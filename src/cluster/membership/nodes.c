@@ -19,6 +19,8 @@ static const struct record_field rows[] = {
     {"incarnation", offsetof(struct node_value, incarnation), true},
     {"staleness_ms", offsetof(struct node_value, staleness_ms), true},
     {"feature_level", offsetof(struct node_value, feature_level), true},
+    {"clock_ahead_s", offsetof(struct node_value, clock_ahead_s), true},
+    {"clock_behind_s", offsetof(struct node_value, clock_behind_s), true},
 };
 #define N_ROWS ARRAY_LEN(rows)
 
@@ -193,11 +195,14 @@ void node_lose_instance(struct node *n)
 
 void node_format_own_key(const struct membership *m, struct buf *out)
 {
+    int64_t skew_s = m->ctx->skew_ms / 1000;
     const struct node_value value = {.address = m->ctx->options.address,
                                      .token = m->session.token,
                                      .incarnation = m->session.status.incarnation,
                                      .staleness_ms = m->timing.announced_ms,
-                                     .feature_level = FEATURE_LEVEL_OWN};
+                                     .feature_level = FEATURE_LEVEL_OWN,
+                                     .clock_ahead_s = skew_s > 0 ? (uint64_t)skew_s : 0,
+                                     .clock_behind_s = skew_s < 0 ? (uint64_t)-skew_s : 0};
     fields_format(rows, N_ROWS, &value, out);
 }
 
@@ -253,6 +258,7 @@ int node_set_key(struct node *n, const struct node_value *value, int64_t revisio
     n->address = address;
     n->token = token;
     n->key_revision = revision;
+    n->clock_skew_s = (int64_t)(uint32_t)value->clock_ahead_s - (uint32_t)value->clock_behind_s;
     n->is_forgotten = mark_applies(n);
     node_set_host(n, address);
     return 0;

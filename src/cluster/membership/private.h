@@ -15,6 +15,7 @@ struct node_value {
     uint64_t incarnation;
     uint64_t staleness_ms; /* See timing_announcement. */
     uint64_t feature_level;
+    uint64_t clock_ahead_s, clock_behind_s;
 };
 
 /* The key holders/NODE of another node. */
@@ -96,6 +97,7 @@ struct membership {
     bool is_list_dirty;    /* The version or revision of node_list must be raised. */
     bool is_level_current; /* node_list.feature_level reflects the copies. */
     bool has_older_node;   /* The log has named a node with a lower feature level. */
+    bool has_new_skew;     /* The node key does not announce ctx->skew_ms yet. */
 
     struct etcd_session session;
     struct timing timing;

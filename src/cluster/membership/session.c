@@ -399,7 +399,7 @@ void session_begin(struct membership *m, uint64_t replica_age_ms)
     if (s->status.has_left || s->status.is_superseded)
         return;
     if (s->status.incarnation == 0)
-        s->status.incarnation = new_incarnation(m, m->ctx->wall_ms);
+        s->status.incarnation = new_incarnation(m, m->ctx->own_wall_ms);
     timing_begin(m, replica_age_ms);
     follow_timing(m);
     renew_if_due(m);

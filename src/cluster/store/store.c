@@ -66,6 +66,14 @@ void cluster_store_begin(struct cluster_store *s)
     relay_server_begin(s);
 }
 
+void cluster_store_reread_blocks(struct cluster_store *s)
+{
+    LIST_FOR_EACH (struct key, k, &s->keys.unowned, link)
+        key_invalidate(k);
+    if (!list_is_empty(&s->keys.unowned))
+        replica_resync(s, "the wall clock was corrected");
+}
+
 bool cluster_store_receive(struct cluster_store *s, const struct node *from, const struct proxy_request *q)
 {
     if (q->kind == PEER_RELAYED)

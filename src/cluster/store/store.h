@@ -26,6 +26,8 @@ void cluster_store_begin(struct cluster_store *s);
 /* Runs the background work: adoption, the leader's tasks, the audit and key-value writes. Does nothing until the format
  * of the data in etcd is accepted. */
 void cluster_store_run_tasks(struct cluster_store *s);
+/* Delivers the re-registration blocks again, after the wall clock was corrected. */
+void cluster_store_reread_blocks(struct cluster_store *s);
 void cluster_store_cancel_backoffs(struct cluster_store *s); /* For use when etcd has recovered. */
 void cluster_store_pause(struct cluster_store *s);           /* Acknowledges nothing until it is fresh again. */
 

@@ -63,8 +63,9 @@ struct owner {
 struct node_report {
     const char *address; /* Its registration port, such as "10.0.0.5:5380", or NULL if it has no etcd session. */
     bool is_leader;
-    const char *digest; /* Its settings that should agree (platform/config/digest.h), or NULL. Secret. */
-    bool is_forgotten;  /* It is being removed on purpose. */
+    const char *digest;   /* Its settings that should agree (platform/config/digest.h), or NULL. Secret. */
+    bool is_forgotten;    /* It is being removed on purpose. */
+    int64_t clock_skew_s; /* How far its host's clock is ahead of the cluster's, or 0 if they agree. */
     uint64_t n_instances;
 };
 

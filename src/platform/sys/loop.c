@@ -44,7 +44,13 @@ static void read_clocks(struct main_loop *t)
     t->time.mono_ms = clock_mono_ms();
     if (!t->is_paused)
         t->time.now_ms = lease_clock_advance(&t->clock, t->time.mono_ms);
-    t->time.wall_us = clock_wall_us();
+    t->time.wall_us = clock_wall_us() - (uint64_t)t->time.skew_ms * 1000;
+}
+
+void main_loop_set_skew(struct main_loop *t, int64_t skew_ms)
+{
+    t->time.wall_us = loop_time_host_us(&t->time) - (uint64_t)skew_ms * 1000;
+    t->time.skew_ms = skew_ms;
 }
 
 void main_loop_begin(struct main_loop *t)

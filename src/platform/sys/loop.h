@@ -39,6 +39,8 @@ void main_loop_begin(struct main_loop *t);
 struct slices *main_loop_slices(struct main_loop *t, enum slices_kind kind); /* lives as long as `t` */
 /* Pauses or resumes the lease clock. No lease expires while it is paused. */
 void main_loop_pause_clock(struct main_loop *t, bool is_paused);
+/* Sets loop_time.skew_ms, and corrects wall_us by it from the current iteration on. */
+void main_loop_set_skew(struct main_loop *t, int64_t skew_ms);
 /* Returns the time of the current iteration. The struct is updated in place and lives as long as `t`. */
 const struct loop_time *main_loop_time(const struct main_loop *t);
 

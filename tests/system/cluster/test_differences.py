@@ -1,10 +1,17 @@
-"""`status cluster` names the settings that should agree on all nodes and do not."""
+"""`status cluster` names the settings and clocks that should agree on all nodes and do not."""
 
 import json
+import os
 import pathlib
+import re
+import subprocess
+
+import pytest
+import redis
 
 from certificates import reload, write_secret
 from http_client import http_request
+from listing import pairs
 from waiting import wait_until
 
 TOKENS = "admin admin-token-123 admin\nweb web-token-1234 read=web\n"
@@ -56,3 +63,65 @@ def test_differences_are_named_without_their_values(cluster, tmp_path):
         ["b", "c", "d"]
     a.start()
     wait_until(lambda: differences(late) == {"a": ("b", ["[etcd] max_staleness"])})
+
+
+@pytest.fixture
+def clock(tmp_path):
+    """Returns a function that sets the skew of a clock, and returns the environment of a server with that clock."""
+    library, source = tmp_path / "clock.so", pathlib.Path(__file__).parents[2] / "lib/fakes/skewed_clock.c"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, source], check=True)
+
+    def set_skew(seconds):
+        os.symlink(str(seconds), tmp_path / "next")
+        os.replace(tmp_path / "next", tmp_path / "skew")
+        return {"LD_PRELOAD": str(library), "SKEWED_CLOCK": str(tmp_path / "skew"),
+                "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0"}
+    return set_skew
+
+
+def hold_and_silence(node, service):
+    node.call("REGISTER", service, "10.0.0.1", 80, "ID", "a")
+    node.call("DEREGISTER", service, "a", "HOLD", "1h")
+    node.call("SILENCE", service, "1h")
+
+
+def wait_for_hold_and_silence(node, service):
+    wait_until(lambda: service in [pairs(silence)["service"] for silence in node.call("SILENCE")])
+    node.call("LIST", service, "CONSISTENT")
+    with pytest.raises(redis.ResponseError, match="BLOCKED"):
+        node.call("REGISTER", service, "10.0.0.1", 80, "ID", "a")
+
+
+def wait_for_skew(c, text):
+    def is_reported(node):
+        warnings = json.loads(node.cli("status", "cluster", "--json").stdout)["cluster"]["warnings"]
+        clocks = [warning for warning in warnings if "clock" in warning]
+        return len(clocks) == 1 and re.search(text, clocks[0]) if text else not clocks
+    for node in c:
+        wait_until(lambda: is_reported(node))
+
+
+@pytest.mark.parametrize("n_others", [1, 2])
+def test_node_that_starts_with_a_wrong_clock_keeps_holds_and_silences(cluster, clock, n_others):
+    c = cluster(nodes=n_others)
+    hold_and_silence(c[0], "before")
+    fast = c.add("fast", env=clock(7200))
+    wait_for_skew(c, "node fast is 7(199|200) s ahead")
+    hold_and_silence(c[0], "after")
+    for service in "before", "after":
+        wait_for_hold_and_silence(fast, service)
+
+
+def test_leader_follows_its_peers_when_its_clock_steps(cluster, clock):
+    c = cluster(nodes=0)
+    leader = c.add("leader", env=clock(-7200))
+    leader.wait_log("event=leader node=leader")
+    c.add("b"), c.add("c")
+    wait_for_skew(c, "node leader is 7(199|200) s behind")
+    hold_and_silence(leader, "web")
+    clock(7200)
+    wait_for_skew(c, "node leader is 7(199|200) s ahead")
+    for node in c:
+        wait_for_hold_and_silence(node, "web")
+    clock(0)
+    wait_for_skew(c, None)

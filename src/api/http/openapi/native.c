@@ -206,6 +206,7 @@ const struct api_type api_native_types[] = {
         {"state", "one of live disconnected down leaving", NULL},
         {"leader self", "boolean", NULL},
         {"instances", "integer", NULL},
+        {"clock_ahead_seconds clock_behind_seconds", "integer", "By how much the host's clock is wrong."},
         {"differences", "array of string", "The settings in which the node differs."},
         {"differs_from", "null or string", "The node with the most common settings."})},
     {"Silence", .members = API_MEMBERS(

@@ -276,12 +276,14 @@ static void update_role(struct alerting *n)
         sending = senders_choose(&n->senders, is_leader, was_sending, n->deps.time->mono_ms);
     const struct restore_scope scope = {.has_history = becomes_leader || !n->has_begun,
                                         .notifiers = sending & ~was_sending};
-    if (scope.has_history || scope.notifiers != 0)
+    bool has_new_clock = n->skew_ms != n->deps.time->skew_ms; /* Silences may have ended too early. */
+    if (scope.has_history || scope.notifiers != 0 || has_new_clock)
         restore_state(n, scope);
-    if (!n->has_begun) {
+    if (!n->has_begun)
         alert_tracker_recall(n->tracker, n->deps.time->wall_us);
+    if (!n->has_begun || has_new_clock)
         load_settings(n);
-    }
+    n->skew_ms = n->deps.time->skew_ms;
     n->has_begun = true;
     n->is_leader = is_leader;
     notify_set_leader(n->notify, is_leader);

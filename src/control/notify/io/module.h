@@ -46,6 +46,7 @@ struct alerting {
     struct certificates certificates;
     struct senders senders; /* only in a cluster */
     bool has_begun, is_leader;
+    int64_t skew_ms;               /* the loop_time.skew_ms with which the silences were loaded */
     bool has_announcement_changed; /* this node's announcement may differ from that in the store */
     bool may_have_orphans;         /* the store may have the delivery state of a notifier that no node has */
     bool has_unknown_state;        /* the store has alerts or events of another format version, so none may be saved */

@@ -306,8 +306,12 @@ static int reserve_for_update(struct effects *out, const struct entry *e, const 
 static int handle_replicated(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = entry_lookup(r, rec->service, rec->id, 0);
-    if (e != NULL && is_known(e, rec))
+    if (e != NULL && is_known(e, rec)) {
+        bool repeats_block = rec->hold_ms > 0 && rec->revision == e->pub.revision && !entry_is_registered(e);
+        if (repeats_block) /* The store has corrected its wall clock. */
+            entry_set_block(e, now_ms + rec->hold_ms);
         return 0;
+    }
     bool is_in_replica = e != NULL && e->pub.revision != 0;
     if (is_plain_deletion(rec) && !is_in_replica) {
         r->revision = MAX(rec->revision, r->revision);
