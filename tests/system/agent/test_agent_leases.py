@@ -169,6 +169,28 @@ def test_200_instances_return_after_the_server_has_lost_them(server, start_agent
             s.restart()
 
 
+def test_the_agent_registers_again_after_it_reconnects(server, start_agent, files):
+    """The server may have an older definition, which a renewal would keep."""
+    def tags(s):
+        return [i["tags"] for i in listed(s, "web")]
+
+    servers = [server(), server()]
+    put(files, "web.json", {**WEB, "tags": ["old"]})
+    start_agent(servers, "--timeout", "1s")
+    [first] = wait_until(lambda: [s for s in servers if tags(s)])
+    [second] = [s for s in servers if s is not first]
+    first.signal(signal.SIGSTOP)
+    try:
+        wait_until(lambda: tags(second))
+        put(files, "web.json", {**WEB, "tags": ["new"]})
+        wait_until(lambda: tags(second) == [["new"]])
+    finally:
+        first.signal(signal.SIGCONT)
+    assert tags(first) == [["old"]]
+    second.kill()
+    wait_until(lambda: tags(first) == [["new"]], 20)
+
+
 def test_a_deregistered_instance_returns(server, start_agent, files):
     s = server(options={"registry.lease_default": "1s"})
     put(files, "web.json", WEB)

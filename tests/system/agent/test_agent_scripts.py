@@ -10,6 +10,7 @@ import tempfile
 
 import pytest
 
+import hosts
 from agent_process import server_list
 from agent_site import catch_up, outputs, put, wait_states
 from listing import listed
@@ -88,6 +89,21 @@ def test_no_script_runs_while_its_user_can_open_the_token_or_the_socket(server, 
         os.chown(owned, 0, 0)
         owned.chmod(mode)
         wait_states(s, "web", "passing")
+
+
+@pytest.mark.invariant
+@pytest.mark.parametrize("name", ["docker.sock", "podman/podman.sock"])
+def test_the_usual_sockets_are_guarded_even_without_an_engine(server, start_agent, files, public, name):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    (public / "podman").mkdir(mode=0o755)
+    with socket.socket(socket.AF_UNIX) as engine:
+        engine.bind(str(public / name))
+    (public / name).chmod(0o606)
+    s = server()
+    put(files, "web.json", script("true"))
+    start_agent(s, through=["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /run && exec "$@"', str(public)])
+    assert f"user who has access to /run/{name}" in outputs(wait_states(s, "web", "critical")[0])[0]
 
 
 @pytest.mark.parametrize("args", [["/bin/true --password hunter2"], ["true hunter2"], ["PASSWORD=hunter2 true"],

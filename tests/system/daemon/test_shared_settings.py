@@ -285,6 +285,17 @@ def test_time_decides_between_versions(cluster):
     assert ttl(c[0]) == 4
 
 
+def test_version_time_rises_even_if_the_clock_is_behind(cluster):
+    c = cluster(nodes=1)
+    register(c[0])
+    future_us = 4 * 10**15
+    c.etcd.ctl("put", "/rollcall/settings/config/shared", f"# version 1 at {future_us}\n[dns]\nttl = 3\n")
+    wait_until(lambda: ttl(c[0]) == 3)
+    apply(c[0], "[dns]\nttl = 4\n")
+    assert f"# version 2 at {future_us + 1}" in stored(c)
+    assert ttl(c[0]) == 4 and "event=shared_settings_rolled_back" not in c[0].log()
+
+
 @pytest.mark.parametrize("local", ["", "[dns]\nttl = 5\nttl_min = 5\n"], ids=["usable", "conflicting"])
 def test_lost_store_gets_the_settings_back(server, tmp_path, local):
     (tmp_path / "tokens").write_text("ops 0123456789abcdef0123 admin\n")
