@@ -40,6 +40,7 @@ struct forward_route {
     /* 1 if another cluster serves this subdomain. Queries to it have RD clear and time out after one second. */
     uint32_t is_cluster;
     uint32_t is_ordered; /* 1 to prefer the first working server instead of the fastest. */
+    uint32_t is_live;    /* 1 to forward every query, and to use the cache only while no server responds. */
 };
 
 struct forward_table {

@@ -26,13 +26,16 @@
 
 #define STALE_TTL_S      30    /* TTL in stale responses (RFC 8767 section 4). */
 #define STALE_RETRY_MS   30000 /* Failure recheck timer (RFC 8767 section 5). */
-#define FAILED_MS        1000  /* How long a failure is cached: the minimum in RFC 9520 section 3.2. */
-#define FAILURE_SLOTS    1024  /* Slots in the failure table. A new failure overwrites a colliding one. */
-#define RECORDS_MAX      4096  /* Responses with more records than this are not cached. */
-#define PREFETCH_HITS    3     /* Hits that qualify an entry for a prefetch before it expires. */
-#define PREFETCH_DIVISOR 10    /* A popular entry is prefetched in the last tenth of its TTL. */
-#define MALLOC_BYTES     16    /* Estimated allocator overhead per entry. */
-#define KEY_FIXED        8     /* Bytes of a key before the name. */
+#define LIVE_TTL_S       1     /* The same two for a live route, whose clients should notice a recovery soon. */
+#define LIVE_RETRY_MS    5000
+#define FAILED_MS        1000 /* How long a failure is cached: the minimum in RFC 9520 section 3.2. */
+#define FAILURE_SLOTS    1024 /* Slots in the failure table. A new failure overwrites a colliding one. */
+#define RECORDS_MAX      4096 /* Responses with more records than this are not cached. */
+#define PREFETCH_HITS    3    /* Hits that qualify an entry for a prefetch before it expires. */
+#define PREFETCH_DIVISOR 10   /* A popular entry is prefetched in the last tenth of its TTL. */
+#define MALLOC_BYTES     16   /* Estimated allocator overhead per entry. */
+#define KEY_FIXED        8    /* Bytes of a key before the name. */
+#define KEY_LIVE         2    /* Replaces "has OPT" in the key of a live query. */
 #define KEY_MAX          (KEY_FIXED + DNS_NAME_MAX)
 #define ENTRY_DIVISOR    8 /* One entry may take at most an eighth of the cache. */
 #define NEW_DIVISOR      4 /* Entries without a hit are evicted first while they fill over a quarter of the cache. */
@@ -87,6 +90,10 @@ static inline void key_make(const struct forward_cache *c, const struct forward_
     memcpy(key->bytes + 2, q->bytes + q->end - DNS_QUESTION_FIXED, DNS_QUESTION_FIXED);
     key->bytes[6] = has_opt;
     key->bytes[7] = has_opt ? q->bytes[q->end + FORWARD_OPT_FLAGS_AT] : 0; /* This byte contains the DO bit. */
+    if (q->is_live) { /* Most clients that set AD do so together with EDNS. */
+        wire_put16(key->bytes, wire_get16(key->bytes) & ~DNS_AD);
+        key->bytes[6] = KEY_LIVE;
+    }
     memcpy(key->bytes + KEY_FIXED, forward_query_name(q), name_len);
     key->len = (uint16_t)(KEY_FIXED + name_len);
     key->hash = hash_bytes(key->bytes, key->len, c->key);
@@ -241,6 +248,11 @@ void forward_cache_put(struct forward_cache *c, const struct forward_query *q, c
         return;
     if (!scan_response(&scan, q, packet, len, is_partial))
         return;
+    if (q->is_live) {
+        if (c->stale_ms == 0)
+            return;
+        scan.ttl_s = 0;
+    }
     struct cache_entry *old = entry_find(c, q, &key);
     bool is_reused = old != NULL;
     if (old != NULL)
@@ -284,18 +296,6 @@ void forward_cache_expire(struct forward_cache *c, const struct forward_query *q
 
 /* ── lookup ── */
 
-/* Appends the EDE for a stale answer to the entry's response in `out`, which ends with OPT. Returns the new length. */
-static size_t write_stale_ede(const struct cache_entry *entry, uint8_t *out)
-{
-    uint8_t *rdlength = out + entry->opt_at + 1 + DNS_RR_RDLENGTH_AT; /* The owner is the root, which has one byte. */
-    struct wire_writer w = wire_writer(out + entry->len, FORWARD_EDE_LEN);
-    wire_put16(rdlength, (uint16_t)(wire_get16(rdlength) + FORWARD_EDE_LEN));
-    wire_write_u16(&w, DNS_OPTION_EDE);
-    wire_write_u16(&w, sizeof(uint16_t));
-    wire_write_u16(&w, EDE_STALE);
-    return entry->len + FORWARD_EDE_LEN;
-}
-
 /* Returns element `i` of an unaligned array of TTL offsets. */
 static uint16_t ttl_offset(const uint8_t *ttls, size_t i)
 {
@@ -319,10 +319,32 @@ __attribute__((noinline)) static void rotate_addresses(struct cache_entry *entry
     }
 }
 
-/* Copies the entry's response to `out`, with ID 0, the TTLs that remain and the next rotation of its addresses. An
- * expired response gets STALE_TTL_S, and an EDE if it ends with OPT and `cap` allows. Returns the length. */
-static size_t write_response(struct cache_entry *entry, uint64_t now_ms, uint8_t *out, size_t cap)
+/* Removes the OPT record that ends the entry's response in `out`, and appends a new one if the query has one and `cap`
+ * allows. Returns the new length. */
+static size_t replace_opt(const struct cache_entry *entry, const struct forward_query *q, uint8_t *out, size_t cap)
 {
+    size_t len = entry->len;
+    uint16_t n_additional = wire_get16(out + DNS_ARCOUNT_AT);
+    if (entry->opt_at != 0) {
+        len = entry->opt_at;
+        n_additional--;
+    }
+    if (forward_query_has_opt(q) && len + DNS_OPT_LEN <= cap) {
+        memcpy(out + len, q->bytes + q->end, DNS_OPT_LEN);
+        len += DNS_OPT_LEN;
+        n_additional++;
+    }
+    wire_put16(out + DNS_ARCOUNT_AT, n_additional);
+    return len;
+}
+
+/* Copies the entry's response to `out`, with ID 0, the TTLs that remain and the next rotation of its addresses. An
+ * expired response gets a fixed TTL, and an EDE if it ends with OPT and `cap` allows. Returns the length. */
+static size_t write_response(struct cache_entry *entry, const struct forward_query *q, uint64_t now_ms, uint8_t *out,
+                             size_t cap)
+{
+    static const uint8_t stale_ede[FORWARD_EDE_LEN] = {0, DNS_OPTION_EDE, 0, sizeof(uint16_t), 0, EDE_STALE};
+    uint32_t stale_ttl_s = q->is_live ? LIVE_TTL_S : STALE_TTL_S;
     const uint8_t *packet = entry->bytes + entry->key_len;
     const uint8_t *ttls = packet + entry->len;
     bool is_stale = now_ms >= entry->expiry_ms;
@@ -332,13 +354,14 @@ static size_t write_response(struct cache_entry *entry, uint64_t now_ms, uint8_t
     dns_clear_flags(out, DNS_AA); /* A cached response is not authoritative. */
     for (size_t i = 0; i < entry->n_ttls; i++) {
         uint8_t *ttl = out + ttl_offset(ttls, i);
-        wire_put32(ttl, is_stale ? STALE_TTL_S : wire_get32(ttl) - age_s);
+        wire_put32(ttl, is_stale ? stale_ttl_s : wire_get32(ttl) - age_s);
     }
     if (entry->n_addresses > 1)
         rotate_addresses(entry, out);
-    if (is_stale && entry->opt_at != 0 && entry->len + (size_t)FORWARD_EDE_LEN <= cap)
-        return write_stale_ede(entry, out);
-    return entry->len;
+    if (!is_stale)
+        return entry->len;
+    size_t len = q->is_live ? replace_opt(entry, q, out, cap) : entry->len;
+    return forward_add_option(out, len, cap, stale_ede, sizeof(stale_ede));
 }
 
 /* Returns the RCODE with which the query has just failed, or 0. */
@@ -353,13 +376,13 @@ static uint16_t recent_failure(const struct forward_cache *c, const struct forwa
 }
 
 /* An expired entry is served only for a while after an attempt to refresh it has failed. */
-static bool may_serve_stale(const struct forward_cache *c, const struct cache_entry *entry, bool is_tcp,
-                            uint64_t now_ms)
+static bool may_serve_stale(const struct forward_cache *c, const struct cache_entry *entry,
+                            const struct forward_query *q, uint64_t now_ms)
 {
     if (now_ms >= entry->expiry_ms + c->stale_ms)
         return false;
-    uint64_t failed_ms = entry->failed_ms[is_tcp];
-    return failed_ms != 0 && now_ms - failed_ms < STALE_RETRY_MS;
+    uint64_t failed_ms = entry->failed_ms[q->is_tcp];
+    return failed_ms != 0 && now_ms - failed_ms < (q->is_live ? LIVE_RETRY_MS : STALE_RETRY_MS);
 }
 
 /* Returns true in the last tenth of the lifetime of an entry, which must not have expired. */
@@ -379,7 +402,7 @@ size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q,
         cached->failed_rcode = recent_failure(c, q, &key, now_ms);
     if (entry == NULL)
         return 0;
-    if (cached->is_stale && !may_serve_stale(c, entry, q->is_tcp, now_ms))
+    if (cached->is_stale && !may_serve_stale(c, entry, q, now_ms))
         return 0;
     if (!entry->is_reused) {
         entry->is_reused = true;
@@ -393,7 +416,7 @@ size_t forward_cache_get(struct forward_cache *c, const struct forward_query *q,
     }
     if (entry->len > cap)
         return entry->len;
-    return write_response(entry, now_ms, out, cap);
+    return write_response(entry, q, now_ms, out, cap);
 }
 
 bool forward_cache_has_stale(const struct forward_cache *c, const struct forward_query *q, uint64_t now_ms)

@@ -3,7 +3,10 @@
  *
  * The key is the case-insensitive question plus the query's flags and EDNS state, so responses with and without DNSSEC
  * records are separate. TTLs count down, and addresses rotate with each hit. Failures are cached briefly, even if
- * response caching is disabled. */
+ * response caching is disabled.
+ *
+ * The response to a query with is_live expires at once, so it is only ever served stale. It then serves clients with
+ * and without EDNS. */
 #ifndef NAMESERVER_FORWARD_CACHE_H
 #define NAMESERVER_FORWARD_CACHE_H
 

@@ -11,13 +11,13 @@ static bool is_local(const struct forward *f, const struct dns_name *name)
     return forward_locate(f, name->wire, name->len) == PLACE_LOCAL || forward_is_in_own_subdomain(f, name);
 }
 
-/* Returns true if `name` is in the subdomain of a cluster to which `route` does not lead. */
+/* Returns true if `name` is in the subdomain of a cluster or a live domain, to which `route` does not lead. */
 static bool is_in_other_cluster(const struct forward *f, const struct forward_route *route, const struct dns_name *name)
 {
-    if (!f->has_clusters)
+    if (!f->has_clusters && !f->has_live_routes)
         return false;
     const struct forward_route *other = forward_route_find(&f->options.table, name->wire, name->len);
-    return other != NULL && other != route && other->is_cluster;
+    return other != NULL && other != route && (other->is_cluster || other->is_live);
 }
 
 /* Returns true if a source may supply records for `name`. The source is a server of the delegated zone `cut` if that is

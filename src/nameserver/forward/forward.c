@@ -21,6 +21,7 @@
 #define CLUSTER_MS      1000 /* Timeout for a remote cluster, which responds from memory. */
 #define RESERVE_DIVISOR 128  /* This part of the slots is kept for queries whose victim has not been released yet. */
 #define STALE_WAIT_MS   1800 /* Timeout if a stale response can be served instead (RFC 8767 section 5). */
+#define LIVE_WAIT_MS    700  /* The same for a live route: time for three upstreams, before libc's timeout of 1 s. */
 #define TIMERS_PER_TICK 8    /* Maximum timers handled per tick, to avoid delaying queries for local names. */
 
 /* Timers can fire up to one tick late, so deadlines are set this much early to stay within the timeout. */
@@ -143,6 +144,7 @@ static void inflight_begin(struct forward *f, struct forward_inflight *inflight,
                            uint64_t now_ms)
 {
     inflight->route = route;
+    inflight->query.is_live = route != NULL && route->is_live;
     inflight->servers = inflight->untried = forward_eligible_servers(f, &inflight->query, route);
     inflight->n_attempts = inflight->round = 0;
     inflight->force_tcp = false;
@@ -358,7 +360,7 @@ static uint32_t timeout_for(const struct forward *f, const struct forward_query 
     if (route->is_cluster)
         timeout_ms = MIN(timeout_ms, CLUSTER_MS);
     if (forward_cache_has_stale(f->cache, query, now_ms))
-        timeout_ms = MIN(timeout_ms, STALE_WAIT_MS);
+        timeout_ms = MIN(timeout_ms, route->is_live ? LIVE_WAIT_MS : STALE_WAIT_MS);
     return timeout_ms;
 }
 
@@ -369,11 +371,12 @@ static struct forward_inflight *inflight_start(struct forward *f, const struct f
 {
     struct forward_inflight *inflight = inflight_new(f);
     inflight->query = *query;
+    inflight->query.is_live = route->is_live;
     inflight->bucket = bucket;
     inflight->generation = f->generation;
     inflight->domain_len = route->domain.len;
     inflight->is_done = inflight->is_background = inflight->is_stale = inflight->is_coalesced = false;
-    inflight->deadline_ms = now_ms + timeout_for(f, query, route, now_ms) - EARLY_MS;
+    inflight->deadline_ms = now_ms + timeout_for(f, &inflight->query, route, now_ms) - EARLY_MS;
     list_init(&inflight->waiters);
     wheel_entry_init(&inflight->timer);
     map_insert(&f->inflight, &inflight->node, inflight_hash(f, query));
@@ -578,9 +581,11 @@ void forward_configure(struct forward *f, const struct forward_options *options,
     MAP_FOR_EACH (struct forward_inflight, inflight, &f->inflight, node)
         forward_attempts_close(f, inflight);
     memcpy(&f->options, options, sizeof(*options));
-    f->has_clusters = false;
-    for (size_t i = 0; i < options->table.n_routes; i++)
+    f->has_clusters = f->has_live_routes = false;
+    for (size_t i = 0; i < options->table.n_routes; i++) {
         f->has_clusters |= options->table.routes[i].is_cluster;
+        f->has_live_routes |= options->table.routes[i].is_live;
+    }
     for (uint32_t i = 0; i < f->n_ever_used; i++) /* The route numbers of the clusters may have changed. */
         f->failovers[i].is_outdated = true;
     upstreams_reset(f);

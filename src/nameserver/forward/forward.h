@@ -166,6 +166,7 @@ struct forward_values {
     } upstreams[FORWARD_SERVERS_MAX];
     size_t n_upstreams;
     bool is_failing;
+    const struct forward_table *table;
 };
 extern const struct metric_table forward_metrics; /* Describes a struct forward_values. */
 

@@ -1,5 +1,6 @@
 /* Metrics of forwarding. */
 #include <inttypes.h>
+#include <string.h>
 
 #include "base/log.h"
 #include "nameserver/forward/forward.h"
@@ -11,6 +12,20 @@ static void emit_upstreams(const void *values, struct metric_sink *sink)
         const struct upstream_values *u = &v->upstreams[i];
         metric_field(sink, LOG_NUM(i), "address=%s,rtt_ms=%.1f,consecutive_timeouts=%" PRIu32 ",state=%s", u->address,
                      u->health.rtt_us / 1e3, u->health.timeouts, u->state);
+    }
+}
+
+static void emit_domains(const void *values, struct metric_sink *sink)
+{
+    const struct forward_table *table = ((const struct forward_values *)values)->table;
+    size_t n = 0;
+    for (const struct forward_route *route = table->routes; route < table->routes + table->n_routes; route++) {
+        char name[DNS_NAME_TEXT_MAX];
+        if (route->domain.len == 1)
+            continue;
+        dns_name_text(route->domain.wire, name);
+        metric_field(sink, LOG_NUM(n), "%.*s", (int)strlen(name) - 1, name); /* without the trailing dot */
+        n++;
     }
 }
 
@@ -68,6 +83,7 @@ static const struct metric rows[] = {
      AT(fallback)},
     {"upstream_<n>", NULL, "One line per upstream: address, rtt_ms, consecutive_timeouts and state.",
      .emit = emit_upstreams},
+    {"forwarded_domain_<n>", NULL, "One line per [forward DOMAIN] section.", .emit = emit_domains},
     {NULL, "rollcall_upstream_rtt_seconds", "Smoothed round-trip time by upstream, or 0 if unknown.", .emit = emit_rtt},
     {NULL, "rollcall_upstream_consecutive_timeouts", "Consecutive timeouts by upstream.", .emit = emit_timeouts},
     {NULL, "rollcall_upstreams_failing", "1 while all default upstreams fail, otherwise 0.", AT(is_failing)},

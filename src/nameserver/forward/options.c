@@ -151,7 +151,8 @@ static int init(const struct ini_section *s, struct config *c, struct err *e)
                          "reverse lookups, use a zone such as 168.192.in-addr.arpa");
     for (size_t i = 0; i < s->section->n_rows; i++) {
         const char *key = s->section->rows[i].key;
-        bool is_per_domain = strcmp(key, "upstreams") == 0 || strcmp(key, "remote_domain") == 0;
+        bool is_per_domain =
+            strcmp(key, "upstreams") == 0 || strcmp(key, "remote_domain") == 0 || strcmp(key, "live") == 0;
         if (!is_per_domain && ini_value(s, key) != NULL)
             return ini_error(s, key, e, "applies to all forwarded domains; move it to [forward]");
     }
@@ -201,6 +202,8 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
     if (f->remote_domain.len != 0)
         return ini_error(s, "remote_domain", e,
                          "only valid in a per-domain section, such as [forward dc2.service.local]");
+    if (f->is_live)
+        return ini_error(s, "live", e, "only valid in a per-domain section, such as [forward service.local]");
     int rc = resolve_failover(ini_find_section(s->ini, &dns_section), f, &c->dns.failover, &c->dns.policy, e);
     if (rc != 0)
         return rc;
@@ -235,6 +238,12 @@ static const struct option options[] = {
              "remote_domain = service.local in [forward dc2.service.local], a query for web.dc2.service.local is sent "
              "upstream as web.service.local, and the names in the response are translated back. Rewriting invalidates "
              "DNSSEC signatures. If empty, names are not rewritten. Not allowed in the unnamed [forward] section."},
+    {"forward", "live", &option_yesno, AT(is_live), .value = "no",
+     .help = "Whether every query for a [forward DOMAIN] section is forwarded, so that the upstreams decide each "
+             "response. With serve_stale, the latest response is served with a TTL of 1s while no upstream responds. "
+             "Reverse names then go to the default upstreams too. If the default upstreams come from a file, those of "
+             "the section follow them as spares, wherever the file lists them. The command rollcall resolver uses this "
+             "option for the servers' domains. Not allowed in the unnamed [forward] section."},
     {"forward", "allow", &option_clients, AT(allow), .value = "local", .sample = "local, 10.0.0.0/8",
      .help =
          "Client networks that may use forwarding. Other clients receive REFUSED for external names, because an open "

@@ -16,6 +16,7 @@ struct config_forward {
     struct dns_name domain;        /* The forwarded domain in lower case; the root for [forward]. */
     struct dns_name remote_domain; /* The domain's name at the upstreams, in lower case; length 0 if it is the same. */
     bool is_cluster;               /* The domain is inside a served domain and belongs to another cluster. */
+    bool is_live;                  /* Every query is forwarded, and the cache serves only stale responses. */
     struct config_upstream upstreams[CONFIG_LIST_MAX];
     size_t n_upstreams; /* 0 disables forwarding. */
     /* The remaining fields apply only to [forward]. */

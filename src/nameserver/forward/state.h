@@ -196,11 +196,12 @@ struct forward {
     uint64_t key;
     uint32_t n_waiters, n_busy, n_ever_used; /* Waiter slots: total, currently in use, and ever used. */
     struct list free_waiters;
-    struct list displaced;        /* Waiters that have given way to others, and get SERVFAIL at the next tick. */
-    bool has_clusters;            /* At least one route leads to a remote cluster. */
-    _Atomic uint32_t loops;       /* Bit i is set if upstream i forwards queries back to this server. */
-    _Atomic uint32_t usable;      /* Bit i is set if upstream i has ever returned a usable response. */
-    _Atomic uint32_t replaceable; /* Bit i is set if upstream i is a default upstream with a fallback. */
+    struct list displaced; /* Waiters that have given way to others, and get SERVFAIL at the next tick. */
+    bool has_clusters;     /* At least one route leads to a remote cluster. */
+    bool has_live_routes;
+    _Atomic uint32_t loops;                    /* Bit i is set if upstream i forwards queries back to this server. */
+    _Atomic uint32_t usable;                   /* Bit i is set if upstream i has ever returned a usable response. */
+    _Atomic uint32_t replaceable;              /* Bit i is set if upstream i is a default upstream with a fallback. */
     uint32_t search_loops[SEARCH_DOMAINS_MAX]; /* Like `loops`, for the names in each of options.search. */
     _Atomic uint32_t any_search_loops;         /* The union of search_loops. */
     uint64_t loop_recheck_ms;                  /* When the loops of upstreams with a fallback are next probed, or 0. */

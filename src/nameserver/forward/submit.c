@@ -114,6 +114,23 @@ static size_t respond_unforwarded(struct forward *f, const struct forward_query 
     return forward_write_error(q, DNS_REFUSED, EDE_NOT_AUTHORITATIVE, out);
 }
 
+/* Answers a query that the cache has missed, if its live route has just failed for it. A stale response is refreshed
+ * in the background each time, so that it ends with the outage. Returns the length of the response in `out`, or 0. */
+__attribute__((noinline)) static size_t respond_in_outage(struct forward *f, const struct forward_query *q,
+                                                          const struct forward_route *route, uint8_t *out, size_t limit,
+                                                          uint64_t now_ms)
+{
+    struct forward_cached cached;
+    struct forward_query live = *q;
+    live.is_live = true;
+    size_t len = forward_cache_get(f->cache, &live, now_ms, out, limit, &cached);
+    if (len == 0)
+        return 0;
+    counter_add(&f->counters.stale, 1);
+    forward_start_background(f, q, route, now_ms);
+    return len > limit ? forward_write_truncated(q, out) : len;
+}
+
 /* Inlined into forward_submit, where it serves every cache hit. */
 __attribute__((always_inline)) inline size_t forward_respond_now(struct forward *f, const struct forward_query *q,
                                                                  const struct forward_route *route, uint8_t *out,
@@ -128,6 +145,8 @@ __attribute__((always_inline)) inline size_t forward_respond_now(struct forward 
     bool needs_route = len == 0 || cached.needs_prefetch;
     if (needs_route && route == NULL)
         route = forward_route_of(f, q);
+    if (len == 0 && route != NULL && route->is_live)
+        return respond_in_outage(f, q, route, out, limit, now_ms);
     if (len == 0)
         return respond_unforwarded(f, q, route, out, now_ms);
     counter_add(cached.is_stale ? &f->counters.stale : &f->counters.cached, 1);

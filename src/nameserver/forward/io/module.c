@@ -90,12 +90,13 @@ static const char *sole_default_file(const struct config_forward *root)
     return root->upstreams[0].file;
 }
 
-/* Adds the chosen default upstreams to the current section, and their fallback only to the table. Returns the bit mask
- * of the fallback. */
+/* Adds the chosen default upstreams and the spares to the current section, and the fallback only to the table. Returns
+ * the bit mask of the fallback. */
 static uint32_t add_defaults(struct route_builder *builder)
 {
     const struct defaults_choice *choice = &builder->forwarding->sources.choice;
     add_list(builder, &choice->upstreams);
+    add_list(builder, &builder->forwarding->sources.spares);
     uint32_t upstreams = builder->servers;
     add_list(builder, &choice->fallback);
     uint32_t fallback = builder->servers & ~upstreams;
@@ -192,6 +193,7 @@ static void add_route(struct route_builder *builder, const struct config_forward
     route->servers = builder->servers;
     route->fallback = fallback;
     route->is_cluster = section->is_cluster;
+    route->is_live = section->is_live;
     route->is_ordered = number == 0 && is_ordered(section, &options->table);
 }
 

@@ -107,7 +107,8 @@ static void print_fallback(const struct forwarding *f, struct buf *out)
 void forwarding_collect(const void *self, struct metric_sink *sink)
 {
     const struct forwarding *f = self;
-    struct forward_values v = {.source = upstream_sources_origin(&f->sources), .is_failing = f->is_failing};
+    struct forward_values v = {
+        .source = upstream_sources_origin(&f->sources), .is_failing = f->is_failing, .table = &f->options.table};
     char addresses[FORWARD_SERVERS_MAX][LISTEN_TEXT_MAX];
     for (unsigned i = 0; i < f->n_workers; i++)
         counters_accumulate(&v.sum, forward_counters(f->workers[i]), sizeof(v.sum));

@@ -10,6 +10,7 @@
 #include "base/text/cstr.h"
 #include "nameserver/forward/io/defaults_file.h"
 #include "nameserver/forward/io/reach.h"
+#include "nameserver/forward/options.h"
 
 #define EMPTY_POLLS 2 /* The first poll may come right after the file was truncated. */
 
@@ -37,9 +38,11 @@ bool upstream_is_this_server(const struct upstream_sources *s, const struct forw
     return false;
 }
 
+/* Returns true if the server is not one of the host's own, but this server or a spare that is listed with it. */
 static bool is_this_server(void *sources, const struct forward_server *server)
 {
-    return upstream_is_this_server(sources, server);
+    const struct upstream_sources *s = sources;
+    return upstream_is_this_server(s, server) || server_list_has(&s->spares, server);
 }
 
 static bool has_address(void *sources, const struct forward_server *address)
@@ -165,7 +168,7 @@ static void describe_host(struct upstream_sources *s, struct defaults_host *out)
     *out = (struct defaults_host){
         .vpn = s->records.vpn.list, .uplink = s->records.uplink.list, .reach_of = reach_of, .arg = s->hostnet};
     for (size_t i = 0; i < s->file.n; i++) {
-        if (!upstream_is_this_server(s, &s->file.servers[i])) {
+        if (!is_this_server(s, &s->file.servers[i])) {
             server_list_add(&out->listed, &s->file.servers[i]);
         } else if (!out->lists_this_server) {
             out->lists_this_server = true;
@@ -210,9 +213,25 @@ void upstream_file_read(const char *path, struct server_list *out)
                   "cannot read this file, which is listed in [forward] upstreams", NULL);
 }
 
+/* Collects the upstreams of the live sections that are given by address. */
+static void find_spares(const struct config_forward *root, struct server_list *out)
+{
+    out->n = 0;
+    for (const struct config_forward *section = root->domains; section < root->domains + root->n_domains; section++) {
+        for (size_t i = 0; section->is_live && i < section->n_upstreams; i++) {
+            const struct config_upstream *upstream = &section->upstreams[i];
+            struct forward_server server = {.is_v6 = upstream->is_v6, .port = upstream->port};
+            memcpy(server.address, upstream->address, sizeof(server.address));
+            if (upstream->file[0] == '\0' && upstream->host[0] == '\0')
+                server_list_add(out, &server);
+        }
+    }
+}
+
 void upstream_sources_configure(struct upstream_sources *s, const char *path, const struct config *c)
 {
     s->path = path;
+    find_spares(forward_config(c), &s->spares);
     if (path == NULL) {
         memset(&s->choice, 0, sizeof(s->choice));
         memset(&s->search, 0, sizeof(s->search));

@@ -19,6 +19,7 @@ struct upstream_sources { /* The caller zeroes it, and sets the first three memb
 
     struct defaults_choice choice;
     struct search_list search; /* Of the file; empty unless the choice has a fallback. */
+    struct server_list spares; /* The upstreams of the live sections. They are never part of the choice. */
 
     /* The remaining members are private. */
     const char *path;        /* Of the resolv.conf file, or NULL. */

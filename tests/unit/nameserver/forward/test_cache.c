@@ -253,6 +253,79 @@ static void changed_options_flush_the_cache(void **state)
     assert_int_equal(send_query("www.example", 0), 0);
 }
 
+/* Sets up the upstream a for all names but those of a live domain, which has b, c and d. */
+static void setup_live(const char *domain)
+{
+    setup(1 << 20, 3600000);
+    upstreams_route(&u, domain, "bcd")->is_live = true;
+    upstreams_configure(&u);
+    for (size_t i = 1; i <= 3; i++)
+        u.servers[i].ttl_s = 60;
+}
+
+static void set_live_upstreams_dead(bool is_dead)
+{
+    for (size_t i = 1; i <= 3; i++)
+        u.servers[i].is_unresponsive = is_dead;
+}
+
+static void live_route_uses_the_cache_only_in_an_outage(void **state)
+{
+    setup_live("sd");
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(send_query("web.sd", 0), 0);
+        upstreams_run(&u, 100);
+    }
+    set_live_upstreams_dead(true);
+    assert_int_equal(send_query("web.sd", 0), 0);
+    upstreams_run(&u, 700);
+    assert_int_equal(u.n_responses, 4);
+    assert_int_equal(ttl(u.response), 1);
+    for (int i = 0; i < 20; i++) {
+        assert_true(send_query("web.sd", 0) > 0);
+        upstreams_run(&u, 1000);
+    }
+    set_live_upstreams_dead(false);
+    assert_true(send_query("web.sd", 0) > 0);
+    upstreams_run(&u, 100);
+    assert_int_equal(send_query("web.sd", 0), 0);
+}
+
+static void live_entry_serves_clients_with_and_without_edns(void **state)
+{
+    setup_live("sd");
+    send_query("plain.sd", 0);
+    send_query("edns.sd", 1232);
+    upstreams_run(&u, 100);
+    set_live_upstreams_dead(true);
+    send_query("plain.sd", 1232);
+    upstreams_run(&u, 700);
+    assert_int_equal(wire_get16(u.response + DNS_ARCOUNT_AT), 1);
+    assert_memory_equal(u.response + u.response_len - 8, "\0\6\0\17\0\2\0\3", 8);
+    send_query("edns.sd", 0);
+    upstreams_run(&u, 700);
+    assert_int_equal(dns_answer_count(u.response), 1);
+    assert_int_equal(wire_get16(u.response + DNS_ARCOUNT_AT), 0);
+}
+
+static void only_reverse_names_leave_a_dead_live_route(void **state)
+{
+    const char *domains[] = {"in-addr.arpa", "sd"};
+    const char *names[] = {"1.2.0.198.in-addr.arpa", "web.sd"};
+    const int rcodes[] = {DNS_NOERROR, DNS_SERVFAIL};
+    for (size_t i = 0; i < 2; i++) {
+        if (i > 0)
+            upstreams_fini(&u);
+        setup_live(domains[i]);
+        set_live_upstreams_dead(true);
+        for (int k = 0; k < 2; k++) {
+            send_query(names[i], 0);
+            upstreams_run(&u, 6000);
+        }
+        assert_int_equal(dns_rcode(u.response), rcodes[i]);
+    }
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -267,6 +340,9 @@ int main(void)
         TEST(eviction_bounds_memory_and_keeps_popular_names),
         TEST(popular_names_are_prefetched),
         TEST(stale_data_is_served_on_timeout),
+        TEST(live_route_uses_the_cache_only_in_an_outage),
+        TEST(live_entry_serves_clients_with_and_without_edns),
+        TEST(only_reverse_names_leave_a_dead_live_route),
         TEST(oversized_cached_response_is_truncated),
         TEST(changed_options_flush_the_cache),
     };

@@ -17,6 +17,7 @@ static void forward_options_match_the_specification(void **state)
         {"upstreams", "/etc/resolv.conf", "no", "192.0.2.1", "[::1]:53, dns.example, /r", NULL, "dns..example",
          "192.0.2.1:5353", RELOADS},
         {"remote_domain", "", NULL, NULL, NULL, ".", "service.local", NULL, RELOADS},
+        {"live", "no", NULL, NULL, NULL, "maybe", "yes", NULL, RELOADS},
         {"allow", "local", NULL, "0.0.0.0/0", "local, ::1/128", "", "all", "10.0.0.0/8", RELOADS},
         {"timeout", "4s", NULL, "100ms", "60s", "99ms", "61s", "1s", RELOADS},
         {"tries", "4", NULL, "1", "8", "0", "9", "2", RELOADS},
