@@ -13,6 +13,7 @@ EXTRA_DIST += \
 	contrib/release \
 	contrib/stage.sh \
 	contrib/systemd/rollcall-agent.service.in \
+	contrib/systemd/rollcall-resolver.service.in \
 	contrib/systemd/rollcalld.service.in \
 	contrib/systemd/rollcall.sysusers \
 	contrib/test \
@@ -30,16 +31,25 @@ cluster_parts = \
 	$(srcdir)/contrib/cluster/etcd.sh \
 	$(srcdir)/contrib/cluster/services.sh \
 	$(srcdir)/contrib/cluster/resolver.sh \
+	$(srcdir)/contrib/cluster/resolver_old.sh \
 	$(srcdir)/contrib/cluster/standalone.sh \
 	$(srcdir)/contrib/cluster/init.sh \
 	$(srcdir)/contrib/cluster/hosts.sh \
 	$(srcdir)/contrib/cluster/main.sh
+resolver_parts = \
+	$(srcdir)/contrib/cluster/base.sh \
+	$(srcdir)/contrib/cluster/resolver.sh \
+	$(srcdir)/contrib/cluster/resolver_old.sh \
+	$(srcdir)/contrib/cluster/resolver_main.sh
 EXTRA_DIST += contrib/cluster
-bin_SCRIPTS = rollcall-cluster
-CLEANFILES += rollcall-cluster
+bin_SCRIPTS = rollcall-cluster rollcall-resolver
+CLEANFILES += $(bin_SCRIPTS)
+fill_paths = sed -e 's|@sbindir[@]|$(sbindir)|g' -e 's|@sysconfdir[@]|$(sysconfdir)|g'
+join_parts = $(fill_paths) -e '/^. shellcheck shell=/d'
 rollcall-cluster: $(cluster_parts) Makefile
-	$(AM_V_GEN)sed -e 's|@sbindir[@]|$(sbindir)|g' -e 's|@sysconfdir[@]|$(sysconfdir)|g' -e '/^# shellcheck shell=/d' \
-		$(cluster_parts) > $@.new && chmod +x $@.new && mv $@.new $@
+	$(AM_V_GEN)$(join_parts) $(cluster_parts) > $@.new && chmod +x $@.new && mv $@.new $@
+rollcall-resolver: $(resolver_parts) Makefile
+	$(AM_V_GEN)$(join_parts) $(resolver_parts) > $@.new && chmod +x $@.new && mv $@.new $@
 
 # These targets need root and a Debian mirror. The scripts list their variables.
 .PHONY: check-packages check-cluster check-container check-arm64
@@ -74,8 +84,13 @@ nodist_systemdunit_DATA += contrib/systemd/rollcalld.service
 CLEANFILES += contrib/systemd/rollcalld.service
 contrib/systemd/rollcalld.service: contrib/systemd/rollcalld.service.in Makefile
 	$(AM_V_GEN)$(MKDIR_P) contrib/systemd && \
-	sed -e 's|@sbindir[@]|$(sbindir)|g' -e 's|@sysconfdir[@]|$(sysconfdir)|g' \
-		$(srcdir)/contrib/systemd/rollcalld.service.in > $@
+	$(fill_paths) $(srcdir)/contrib/systemd/rollcalld.service.in > $@
+
+nodist_systemdunit_DATA += contrib/systemd/rollcall-resolver.service
+CLEANFILES += contrib/systemd/rollcall-resolver.service
+contrib/systemd/rollcall-resolver.service: contrib/systemd/rollcall-resolver.service.in Makefile
+	$(AM_V_GEN)$(MKDIR_P) contrib/systemd && \
+	$(fill_paths) $(srcdir)/contrib/systemd/rollcall-resolver.service.in > $@
 
 sysusersdir = $(prefix)/lib/sysusers.d
 install-data-hook:

@@ -1,9 +1,9 @@
 #!/bin/bash
-# rollcall-cluster: sets up a cluster, and adds or removes its hosts. See rollcall-cluster(8) and docs/design/setup.md.
+# rollcall-cluster(8) sets up a cluster, and rollcall-resolver(8) a host's resolver. See docs/design/setup.md.
 #
-# The build joins the files of contrib/cluster into one script, from base.sh to main.sh. This part has the paths, the
+# The build joins files of contrib/cluster into each script, from base.sh to its main part. This part has the paths, the
 # output, and the record of what this host is. Secrets travel only through files, pipes and shell builtins.
-# shellcheck disable=SC2034 # The other parts use these variables.
+# shellcheck disable=SC2034,SC2154 # The parts share variables.
 set -euo pipefail
 shopt -s inherit_errexit nullglob
 export LC_ALL=C
@@ -13,10 +13,13 @@ etc=@sysconfdir@/rollcall
 units=/etc/systemd/system
 run=/run/rollcall-cluster
 state=$etc/cluster
+stamps=$state/applied # see when_changed
 bin=$(dirname "$(readlink -f "$0")")
 PATH=$bin:$PATH:@sbindir@
 unset "${!ROLLCALLD_OPT_@}" "${!ETCDCTL_@}"
 
+program=${0##*/}
+program=${program/-/ }
 registry_port=5380 https_port=8501 client_port=2379 peer_port=2380
 generated='# Written by rollcall cluster, which overwrites any change.'
 
@@ -26,12 +29,12 @@ generated='# Written by rollcall cluster, which overwrites any change.'
 say() { printf '%s\n' "$*" >&2; }
 
 fail() {
-    say "rollcall cluster: $*"
+    say "$program: $*"
     exit 1
 }
 
 usage_error() {
-    say "rollcall cluster: $*; see rollcall cluster --help"
+    say "$program: $*; see $program --help"
     exit 2
 }
 
@@ -70,7 +73,7 @@ quietly() {
 retry() {
     local deadline=$((SECONDS + $1)) output
     until output=$("${@:3}" 2>&1 </dev/null); do
-        [ $SECONDS -lt $deadline ] || fail "cannot $2: $(tail -n 1 <<<"${output#rollcall cluster: }")"
+        [ $SECONDS -lt $deadline ] || fail "cannot $2: $(tail -n 1 <<<"${output#"$program: "}")"
         sleep 0.3
     done
 }
@@ -102,7 +105,7 @@ put() {
 # when_changed NAME FILE... -- COMMAND...: runs the command unless it has succeeded with these contents before. A flag
 # in memory would be lost if the script were interrupted between writing a file and restarting its reader.
 when_changed() {
-    local stamp=$state/applied/$1 sum
+    local stamp=$stamps/$1 sum
     shift
     local files=()
     while [ "$1" != -- ]; do
@@ -130,6 +133,19 @@ start_unit() {
 }
 
 is_active() { systemctl --quiet is-active "$1"; }
+
+# read_setting SECTION KEY DEFAULT FILE...: prints the last value in those of the configuration files that exist.
+read_setting() {
+    local files=(/dev/null) file
+    for file in "${@:4}"; do
+        [ ! -e "$file" ] || files+=("$file")
+    done
+    awk -v section="[$1]" -v key="$2" -v value="$3" '
+        { sub(/(^|[ \t])[#;].*/, ""); gsub(/^[ \t]+|[ \t\r]+$/, "") }
+        /^\[/ { gsub(/[ \t]/, ""); current = $0 }
+        current == section && $0 ~ "^" key "[ \t]*=" { sub(/^[^=]*=[ \t]*/, ""); value = $0 }
+        END { print value }' "${files[@]}"
+}
 
 # ── names and addresses ──
 
@@ -240,6 +256,7 @@ ask_socket() { # SOCKET PASSWORD_FILE ARGUMENT...
 
 as_admin() { ask "$(endpoints '' $registry_port "${servers[@]}")" admin "$@"; }
 as_host() { ask "$(endpoints '' $registry_port "${servers[@]}")" host "$@"; }
+ask_own_node() { ask "$(endpoint "$address" "$registry_port")" host "$@"; }
 
 # json_strings NAME: prints the members with that name, which have no escapes. An application host may lack jq.
 json_strings() { grep -o "\"$1\":\"[^\"]*\"" | cut -d '"' -f 4 || :; }
@@ -248,4 +265,48 @@ json_strings() { grep -o "\"$1\":\"[^\"]*\"" | cut -d '"' -f 4 || :; }
 list_nodes() {
     as_admin status cluster --json |
         jq -r '.cluster.nodes[]? | "\(.name) \(.address // "-" | gsub(":[0-9]+$|\\[|\\]"; "")) \(.state)"'
+}
+
+# ── running a command ──
+
+tmp='' bundle='' # The bundle is a directory with the certificates and tokens of one host.
+on_failure=:
+
+clean_up() {
+    local status=$?
+    trap '' HUP INT TERM PIPE
+    [ $status -eq 0 ] || "$on_failure"
+    rm -rf "$tmp"
+}
+
+# Root's directory is in /run, which keeps keys off the disk even if the script is killed.
+make_temporary_directory() {
+    local parent=${TMPDIR:-/tmp}
+    [ -z "$tmp" ] || return 0
+    if [ -w "${run%/*}" ]; then
+        parent=$run
+        install -d -m 711 "$run"
+    fi
+    tmp=$(mktemp -d "$parent/rollcall-cluster.XXXXXX")
+    trap clean_up EXIT
+    trap 'exit 1' HUP INT TERM PIPE
+    bundle=$tmp/bundle
+    mkdir "$bundle"
+}
+
+begin_without_systemd() {
+    make_temporary_directory
+    if has_identity && [ ! -w "$state" ]; then
+        fail "$command needs root"
+    fi
+    [ -z "$is_dry_run" ] || return 0
+    [ -w "${run%/*}" ] || fail "$command needs root"
+    exec 9>"$run/lock"
+    flock -w 300 9 || fail "another rollcall cluster or resolver command is still running"
+}
+
+# Each command calls this once it has validated its arguments.
+begin() {
+    begin_without_systemd
+    [ -n "$is_dry_run" ] || systemctl show -P Version >/dev/null 2>&1 || fail "$command needs systemd"
 }

@@ -228,7 +228,7 @@ finish_joining() {
     step "write $client_config, and start the agent" start_agent
     [ ! -e "$file_instances" ] || step "hand the service files to the agent" drop_file_instances
     step "start the timer that follows changes of the servers" start_refresh_timer
-    [ -z "$with_resolver" ] || step "point the resolver at the cluster, and verify it" configure_resolver
+    [ -z "$with_resolver" ] || step "point the resolver at the cluster, and verify it" enable_resolver
 }
 
 join_cluster() {
@@ -320,7 +320,7 @@ command_refresh() {
     fi
     follow_servers
     [ "${servers[*]}" = "$before" ] || say "The servers are now ${servers[*]}."
-    [ -z "$with_resolver" ] || step "point the resolver at the cluster, and verify it" configure_resolver
+    [ -z "$with_resolver" ] || step "point the resolver at the cluster, and verify it" enable_resolver
 }
 
 # ── renew ──
@@ -510,7 +510,7 @@ remove_node() {
 
 # The agent stops first, so that it can still deregister its instances.
 stop_services() {
-    [ ! -e "$state/resolver" ] || step "restore the resolver" restore_resolver
+    ! is_resolver_enabled || step "restore the resolver" disable_resolver
     step "stop the agent and the timer, and remove $client_config" remove_clients
     ! runs_node || step "run rollcalld as a standalone server again" remove_node
 }

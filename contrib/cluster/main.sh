@@ -30,7 +30,7 @@ options:
       --read SERVICES           invite, replace: further services that the host may list and watch
       --with-ca-key             invite, replace, renew: give the server a copy of the CA key
       --days N                  init, invite, replace, renew: lifetime of the certificates (default: $certificate_days)
-      --resolver                init, join, refresh: point the resolver at the cluster; undone if resolution breaks
+      --resolver                init, join, refresh: also run rollcall resolver enable
       --verify NAME             with --resolver: a name that must still resolve; repeatable
       --force                   remove, leave, ca: skip the checks that depend on other hosts
                                 join: accept an invitation that is older than what this host has
@@ -162,46 +162,6 @@ check_command() {
         [[ " ${options_of[$command]} " == *" $option "* ]] || usage_error "$option does not apply to $command"
     done
     [ ${#verified_names[@]} -eq 0 ] || [ -n "$with_resolver" ] || usage_error "--verify needs --resolver"
-}
-
-# ── running a command ──
-
-tmp='' bundle='' # The bundle is a directory with the certificates and tokens of one host.
-on_failure=:
-
-clean_up() {
-    local status=$?
-    trap '' HUP INT TERM PIPE
-    [ $status -eq 0 ] || "$on_failure"
-    rm -rf "$tmp"
-}
-
-# Root's directory is in /run, which keeps keys off the disk even if the script is killed.
-make_temporary_directory() {
-    local parent=${TMPDIR:-/tmp}
-    [ -z "$tmp" ] || return 0
-    if [ -w "${run%/*}" ]; then
-        parent=$run
-        install -d -m 711 "$run"
-    fi
-    tmp=$(mktemp -d "$parent/rollcall-cluster.XXXXXX")
-    trap clean_up EXIT
-    trap 'exit 1' HUP INT TERM PIPE
-    bundle=$tmp/bundle
-    mkdir "$bundle"
-}
-
-# Each command calls this once it has validated its arguments.
-begin() {
-    make_temporary_directory
-    if has_identity && [ ! -w "$state" ]; then
-        fail "$command needs root"
-    fi
-    [ -z "$is_dry_run" ] || return 0
-    [ -w "${run%/*}" ] || fail "$command needs root"
-    systemctl show -P Version >/dev/null 2>&1 || fail "$command needs systemd"
-    exec 9>"$run/lock"
-    flock -w 300 9 || fail "another rollcall cluster command is still running"
 }
 
 command_etcdctl() {

@@ -15,17 +15,11 @@ replace_request=/run/rollcall/replace # see ExecReload in rollcalld.service
 
 # setting SECTION KEY [DEFAULT]: prints the value that rollcalld would use without this script's files.
 setting() {
-    local files=(/dev/null) file
+    local files=() file
     for file in "$main_config" "$etc"/conf.d/*.conf; do
-        if [ -e "$file" ] && [ "$file" != "$node_config" ] && [ "$file" != "$pause_config" ]; then
-            files+=("$file")
-        fi
+        [ "$file" = "$node_config" ] || [ "$file" = "$pause_config" ] || files+=("$file")
     done
-    awk -v section="[$1]" -v key="$2" -v value="${3:-}" '
-        { sub(/(^|[ \t])[#;].*/, ""); gsub(/^[ \t]+|[ \t\r]+$/, "") }
-        /^\[/ { gsub(/[ \t]/, ""); current = $0 }
-        current == section && $0 ~ "^" key "[ \t]*=" { sub(/^[^=]*=[ \t]*/, ""); value = $0 }
-        END { print value }' "${files[@]}"
+    read_setting "$1" "$2" "${3:-}" "${files[@]}"
 }
 
 server_state_dir() { setting server state_dir /var/lib/rollcall; }
@@ -118,8 +112,6 @@ configure_node() {
     [ ! -e "$tmp/previous.conf" ] || put "$node_config" 644 <"$tmp/previous.conf"
     fail "the configuration is invalid: $output"
 }
-
-ask_own_node() { ask "$(endpoint "$address" "$registry_port")" host "$@"; }
 
 own_node_state() {
     ask_own_node status cluster --json | jq -r --arg name "$name" '.cluster.nodes[]? | select(.name == $name) | .state'
@@ -287,7 +279,7 @@ apply_servers() {
     save_servers "$EPOCHSECONDS"
     ! runs_node || apply_node_if_running
     apply_clients
-    apply_resolver
+    refresh_resolver
 }
 
 apply_node_if_running() {

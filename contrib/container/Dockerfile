@@ -11,7 +11,7 @@ COPY . /src
 RUN /src/contrib/package --no-check /debs
 
 FROM $BASE
-COPY --from=build /debs/rollcall-server_*.deb /debs/rollcall-client_*.deb /tmp/
+COPY --from=build /debs/rollcall-server_*.deb /debs/rollcall-server-core_*.deb /debs/rollcall-client_*.deb /tmp/
 # The IDs are fixed, so that volumes and secrets keep working with a new image. Group 0 may write too, because
 # runtimes assign it to an arbitrary UID. The configuration has no Unix socket, so that /run may be read-only.
 RUN groupadd --gid 5380 rollcall && useradd --uid 5380 --gid 5380 --shell /usr/sbin/nologin rollcall && \

@@ -8,6 +8,7 @@ hosts='10.0.0.1 a
 10.0.0.5 app1
 10.0.0.6 app2'
 gateway=10.0.0.100
+second_upstream=10.0.0.101 # Each name server returns its own address for example.com.
 
 address_of() { echo "$hosts" | sed -n "s/ $1\$//p"; }
 
@@ -17,7 +18,9 @@ create_network() {
     # Without an address of its own, a bridge uses that of a port, and is cut off when that host is destroyed.
     ip link add lan address 02:00:00:00:01:00 type bridge
     ip address add $gateway/24 dev lan
+    ip address add $second_upstream/24 dev lan
     ip link set lan up
+    "$top/tests/install/cluster_network" $second_upstream >/dev/null 2>&1 &
     "$top/tests/install/cluster_network" $gateway >"$work/alerts" 2>"$work/network.log" &
 }
 

@@ -17,8 +17,9 @@ if ! ls "$debs"/rollcall-server_*.deb >/dev/null 2>&1; then
     [ "$user" = root ] || in_root "apt-get update; $install sudo; useradd -m $user; chown -R $user /src
         echo '$user ALL=NOPASSWD: ALL' >/etc/sudoers.d/build"
     in_root "cd /src; DEB_BUILD_OPTIONS='${DEB_BUILD_OPTIONS:-}' runuser -u $user contrib/package /tmp/debs"
-    cp "$root"/tmp/debs/rollcall-server_*.deb "$root"/tmp/debs/rollcall-client_*.deb "$debs"
+    rm -f "$root"/tmp/debs/*-dbgsym_*
+    cp "$root"/tmp/debs/*.deb "$debs"
     heading "lintian"
-    in_root "$install lintian; lintian --fail-on error /tmp/debs/rollcall-server_* /tmp/debs/rollcall-client_*"
+    in_root "$install lintian; lintian --fail-on error /tmp/debs/*.deb"
     grep '^W: rollcall' "$work/log" || :
 fi

@@ -297,6 +297,11 @@ const struct cli_command cli_commands[] = {
         .summary = "set up a cluster, and add or remove its hosts",
     },
     {
+        .name = "resolver",
+        .usage = "COMMAND",
+        .summary = "let this host's programs resolve service names",
+    },
+    {
         .name = "forget",
         .usage = "NODE",
         .summary = "tell the cluster that a node is gone on purpose",

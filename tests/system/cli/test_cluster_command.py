@@ -51,6 +51,18 @@ def invitation(files=FILES, extra="", **fields):
     return f"{text}sha256 {hashlib.sha256(text.encode()).hexdigest()}\n"
 
 
+@pytest.mark.parametrize("arguments, status, message", [
+    ("", USAGE, "rollcall resolver: missing command"),
+    ("on", USAGE, 'unknown command "on"'),
+    ("enable now", USAGE, 'unexpected argument "now"'),
+    ("enable --verify", USAGE, "--verify needs a value"),
+    ("enable --help", 0, "usage: rollcall resolver"),
+])
+def test_command_line_of_resolver(arguments, status, message):
+    done = subprocess.run([os.environ["ROLLCALL"], "resolver", *arguments.split()], capture_output=True, text=True)
+    assert done.returncode == status and message in done.stdout + done.stderr
+
+
 def test_client_runs_the_script():
     done = subprocess.run([os.environ["ROLLCALL"], "help", "cluster"], capture_output=True, text=True, check=True)
     assert "invite --server NAME=ADDRESS" in done.stdout

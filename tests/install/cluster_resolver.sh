@@ -1,0 +1,186 @@
+# The parts of cluster_guest that test `rollcall resolver` on the host d, with each owner of resolv.conf.
+# shellcheck shell=sh disable=SC2016,SC2086,SC2154 # cluster_guest sets the variables, which have no spaces.
+
+apt='apt-get -qy --no-install-recommends'
+
+# serve_dhcp NAME_SERVER: the lease is short, so that clients renew it every 10 s.
+serve_dhcp() {
+    on app2 tee /srv/udhcpd.conf >/dev/null <<END
+interface eth0
+start 10.0.0.200
+end 10.0.0.201
+static_lease 02:00:00:00:00:04 10.0.0.4
+lease_file /srv/leases
+min_lease 20
+option lease 20
+option subnet 255.255.255.0
+option router $gateway
+option dns $1
+END
+    succeeds on app2 sh -c 'systemctl stop dhcp; systemd-run --collect --unit dhcp busybox udhcpd -f /srv/udhcpd.conf'
+}
+
+reboot_d() { # OWNER
+    power_off d
+    [ "$1" = static ] || ip -n d -4 address flush dev eth0
+    power_on d
+    wait_for_boot d
+}
+
+# Boots d as an application host whose resolv.conf has that owner.
+boot_with() { # OWNER
+    boot d
+    wait_for_boot d
+    succeeds on d dpkg --purge rollcall-server etcd-server
+    serve_dhcp $gateway
+    case $1 in
+    static) return ;;
+    dhcpcd) packages='ifupdown dhcpcd-base' ;;
+    dhclient) packages='ifupdown isc-dhcp-client' ;;
+    resolvconf | openresolv) packages="ifupdown dhcpcd-base $1" ;;
+    *) packages=$1 ;;
+    esac
+    succeeds on d sh -ec "echo >/etc/resolv.conf; DEBIAN_FRONTEND=noninteractive $apt install $packages"
+    case $1 in
+    network-manager) succeeds on d nmcli connection add type ethernet ifname eth0 ipv6.method disabled ;;
+    systemd-resolved)
+        succeeds on d sh -ec 'printf "[Match]\nName=eth0\n[Network]\nDHCP=ipv4\n" >/etc/systemd/network/eth0.network
+            systemctl enable systemd-networkd'
+        ;;
+    *) succeeds on d sh -c 'printf "auto eth0\niface eth0 inet dhcp\n" >/etc/network/interfaces' ;;
+    esac
+    reboot_d "$1"
+    eventually resolves d www.example.com $gateway
+}
+
+join_d() { operate "sudo rollcall cluster invite --host d --write api | ssh d $join --resolver"; }
+discard_d() {
+    succeeds on a rollcall cluster remove d
+    destroy d
+}
+
+# The C library would wait for 1 s before it tried another server.
+resolves_at_once() { prints "^$2 " on d timeout 0.9 getent ahostsv4 "$1"; }
+resolves_all() { # UPSTREAM
+    succeeds resolves_at_once web.service.local 10.0.0.5
+    succeeds resolves_at_once www.example.com "$1"
+}
+# The packets of d to these servers vanish.
+cut_off() { for server; do ip -n d neighbour replace "$server" lladdr 02:00:00:00:09:09 dev eth0 nud permanent; done; }
+has_own_resolver() { # UPSTREAM
+    eventually resolves d www.example.com "$1"
+    fails on d getent hosts web.service.local
+    fails prints . on d sh -c 'grep -Rls "rollcall resolver\|10\.0\.0\.[123]$" /etc/resolv* /etc/dhcp \
+        /etc/NetworkManager /etc/systemd/resolved.conf.d; pgrep -x rollcalld'
+}
+
+test_owner() {
+    heading "an application host with $1"
+    boot_with "$1"
+    join_d
+    resolves_all $gateway
+    succeeds resolves d www.corp.example.com $second_upstream
+    # systemd-resolved sends the reverse names of a link's own subnet only to that link's name servers.
+    [ "$1" = systemd-resolved ] || succeeds prints kept.service.local on d getent hosts 10.0.0.50
+    succeeds on d rollcall doctor web
+    succeeds prints '^127.0.0.80:53$' on d sh -c "ss -Hlnptu | awk '/rollcalld/ { print \$5 }' | sort -u | xargs"
+
+    upstream=$gateway
+    if [ "$1" != static ]; then
+        upstream=$second_upstream
+        serve_dhcp "$upstream"
+        eventually resolves d www.example.com "$upstream"
+        resolves_all "$upstream"
+    fi
+    reboot_d "$1"
+    eventually resolves d www.example.com "$upstream"
+    resolves_all "$upstream"
+
+    succeeds on d systemctl stop rollcall-resolver
+    eventually resolves d web.service.local 10.0.0.5
+    succeeds on d getent hosts www.example.com
+    succeeds on d systemctl start rollcall-resolver
+    succeeds on d sh -c 'dpkg -i /srv/rollcall-client_*.deb /srv/rollcall-server-core_*.deb'
+    resolves_all "$upstream"
+
+    for server in $(on d cut -d ' ' -f 1 $state/servers); do
+        cut_off "$server"
+        resolves_all "$upstream"
+    done
+    ip -n d neighbour flush nud permanent
+
+    succeeds on d sh -c "$apt purge rollcall-client"
+    printed 'keys and tokens stay in /etc/rollcall/cluster'
+    has_own_resolver "$upstream"
+    discard_d
+}
+
+part_owners() {
+    for host in a b c; do
+        on $host sh -c "printf '[forward corp.example.com]\nupstreams = $second_upstream\n' \
+            >/etc/rollcall/conf.d/test.conf; systemctl reload rollcalld"
+    done
+    for owner in ${OWNERS:-static dhcpcd dhclient resolvconf openresolv network-manager systemd-resolved}; do
+        test_owner "$owner"
+    done
+}
+
+part_single() {
+    heading "an unknown owner is refused"
+    boot_with dhcpcd
+    succeeds on d sh -ec "$apt install /srv/rollcall-server_*.deb; rollcall register own 10.0.0.4 80 --ttl 0
+        cp /etc/resolv.conf /srv; ln -sf /srv/resolv.conf /etc/resolv.conf"
+    unchanged_by d fails on d rollcall resolver enable
+    printed 'doctor --snippet resolv'
+    succeeds on d mv /srv/resolv.conf /etc/resolv.conf
+
+    heading "a single server"
+    unchanged_by d succeeds on d rollcall resolver enable --dry-run
+    succeeds on d rollcall resolver enable
+    unchanged_by d succeeds on d rollcall resolver enable
+    fails prints '^warning\|^error' on d rollcall doctor own
+    reboot_d dhcpcd
+    eventually resolves d own.service.local 10.0.0.4
+    succeeds on d systemctl stop rollcalld
+    eventually resolves_at_once www.example.com $gateway
+    succeeds on d systemctl start rollcalld
+    succeeds on d sh -c "touch /etc/rollcall/tokens; $apt purge rollcall-server"
+    printed '/etc/rollcall/tokens was not deleted'
+    has_own_resolver $gateway
+
+    heading "a host that has not joined"
+    on a cat $state/ca.pem | on d tee /srv/ca.pem >/dev/null
+    on a cat /srv/old.token | on d tee /srv/token >/dev/null
+    succeeds on d env ROLLCALL_TLS_CA=/srv/ca.pem rollcall resolver enable -s 10.0.0.2:5380 --token-file /srv/token
+    resolves_all $gateway
+    succeeds on d rollcall resolver disable
+    has_own_resolver $gateway
+    destroy d
+}
+
+# Needs the packages of release 1.0 in OLD_DEBS.
+part_upgrade() {
+    for owner in static resolvconf network-manager systemd-resolved; do
+        heading "upgrade a host of release 1.0 with $owner"
+        boot_with $owner
+        succeeds on d sh -ec 'dpkg --purge rollcall-client rollcall-server-core; dpkg -i /srv/old/*.deb
+            rollcall register own 10.0.0.4 80 --ttl 1h'
+        join_d
+        on d cat /etc/resolv.conf >"$work/resolv.conf"
+        succeeds on d sh -c "$apt install /srv/rollcall-*.deb"
+        succeeds prints 10.0.0.4 on d dig @127.0.0.1 +short own.service.local
+        succeeds on d sh -c '[ /proc/$(systemctl show -P MainPID rollcalld)/exe -ef /usr/sbin/rollcalld ]'
+        succeeds on d sh -c 'sed -i s/10.0.0.3/10.0.0.9/ $(grep -rls "^# Written by rollcall cl" /etc/resolv.conf \
+            /etc/NetworkManager /etc/systemd/resolved.conf.d /etc/rollcall/cluster)'
+        refresh d
+        fails prints . on d grep -rl 10.0.0.9 /etc
+        on d cat /etc/resolv.conf | succeeds cmp - "$work/resolv.conf"
+        succeeds on d rollcall resolver enable
+        succeeds on d sh -c "$apt purge rollcall-server"
+        resolves_all $gateway
+        succeeds on d systemctl is-active rollcall-resolver
+        succeeds on d rollcall cluster leave
+        has_own_resolver $gateway
+        discard_d
+    done
+}
