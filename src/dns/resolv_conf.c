@@ -53,6 +53,7 @@ void resolv_conf_read_line(char *line, struct resolv_conf *r)
 {
     if (line[0] == '#' || line[0] == ';') {
         r->is_from_networkmanager |= strstr(line, "NetworkManager") != NULL;
+        r->is_from_rollcall |= strstr(line, "rollcall resolver") != NULL;
         return;
     }
     char *rest = NULL;

@@ -20,6 +20,7 @@ struct resolv_conf {
     char search[1024];                /* domains enclosed in spaces: " corp.example service.local " */
     unsigned ndots;
     bool is_from_networkmanager; /* a comment mentions NetworkManager */
+    bool is_from_rollcall;       /* a comment mentions `rollcall resolver` */
 };
 
 /* Parses a whole file and applies the defaults of glibc: ndots is 1, and the server is 127.0.0.1 if none is listed. */

@@ -72,11 +72,9 @@ static int run_checks(struct doctor *d)
 }
 
 /* Checks the prerequisites of the snippets that make rollcalld the host's only name server. Prints an error and returns
- * CLI_REFUSED unless rollcalld listens on port 53. Otherwise reads resolv.conf, and adds a line to the advice if
- * rollcalld's upstreams must be configured first. */
+ * CLI_REFUSED unless rollcalld listens on port 53. Otherwise reads resolv.conf. */
 static int prepare_resolv_conf(struct doctor *d)
 {
-    char upstreams[DOCTOR_LISTEN_MAX], path[PATH_MAX];
     if (strcmp(d->port, "53") != 0) {
         doctor_advise_listen(d, d->address);
         return cli_fail(CLI_REFUSED,
@@ -86,11 +84,6 @@ static int prepare_resolv_conf(struct doctor *d)
                         d->port, buf_cstr(&d->advice));
     }
     read_resolv_conf(d);
-    doctor_find_upstreams(d, upstreams);
-    doctor_config_path(d, path);
-    if (upstreams[0] != '\0')
-        buf_printf(&d->advice, "# First: set upstreams = %s in [forward] of %s, and restart rollcalld\n", upstreams,
-                   path);
     return CLI_OK;
 }
 

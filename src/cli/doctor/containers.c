@@ -200,6 +200,10 @@ static void advise_host_list(struct containers *c)
     struct doctor *d = c->d;
     const char *prefix = "nameserver ";
     const char *separator = "\nnameserver ";
+    if (d->resolv.is_from_rollcall) {
+        buf_puts(&d->advice, "Run `sudo rollcall resolver enable` again, and restart the containers.\n");
+        return;
+    }
     if (d->resolv.is_from_networkmanager) {
         buf_puts(&d->advice, "# File: /etc/NetworkManager/conf.d/rollcall.conf\n"
                              "# Then: systemctl reload NetworkManager\n" RESTART_CONTAINERS "[global-dns-domain-*]\n");

@@ -101,9 +101,6 @@ int doctor_query(const struct doctor *d, struct dns_query q, struct dns_response
 bool doctor_resolves_domain(const struct doctor *d, const char *address, struct err *cause);
 /* Summarizes the RCODE and EDE of a negative response, such as "REFUSED, EDE 20" or "2 registered, 0 served". */
 void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX]);
-/* Lists the upstreams that rollcalld would lose if this host's resolv.conf named only rollcalld, as
- * "10.0.0.6, 10.0.0.7" or "". */
-void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX]);
 /* Queries version.bind on port 53 of `address`. Yields a string such as "unbound 1.17.1", or "" if unavailable. */
 void doctor_query_version(const struct doctor *d, const char *address, char out[DOCTOR_NAME_MAX]);
 /* Returns true if the name server on port 53 of `address` says that it is rollcalld. */

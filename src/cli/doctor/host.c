@@ -14,6 +14,12 @@
 #define RESOLVED_SOCKET "/run/systemd/resolve/io.systemd.Resolve"
 #define NSCD_SOCKET     "/run/nscd/socket"
 
+static void advise_resolver_command(struct doctor *d)
+{
+    buf_puts(&d->advice,
+             "Run `sudo rollcall resolver enable`. To do it by hand, see `rollcall doctor --snippet PROGRAM`.\n");
+}
+
 /* ── nsswitch.conf ── */
 
 /* Reports whether systemd-resolved resolves the service domain, with advice if it does not. */
@@ -25,7 +31,7 @@ static void check_resolved(struct doctor *d)
                       d->domain);
         return;
     }
-    doctor_advise(d, "resolved");
+    advise_resolver_command(d);
     /* A missing response is only a warning, because DNSStubListener=no disables the stub resolver. */
     doctor_report(d, cause.code == ERR_NOTFOUND ? DOCTOR_ERROR : DOCTOR_WARNING,
                   "the `resolve` module bypasses resolv.conf and uses systemd-resolved, which cannot resolve %s: %s",
@@ -127,76 +133,11 @@ static void advise_local_resolver(struct doctor *d, const char *server)
                d->address, d->port, d->domain);
 }
 
-/* Returns true if rollcalld takes upstreams from this host's resolv.conf. */
-static bool server_reads_resolv_conf(struct doctor *d)
-{
-    if (!d->is_server_local)
-        return false;
-    char files[DOCTOR_LISTEN_MAX], path[PATH_MAX];
-    char *rest = NULL;
-    snprintf(path, sizeof(path), "%s/etc/resolv.conf", d->root);
-    doctor_info(d, "upstream_files", files, sizeof(files));
-    for (const char *file = strtok_r(files, ",", &rest); file != NULL; file = strtok_r(NULL, ",", &rest))
-        if (strcmp(file, path) == 0)
-            return true;
-    return false;
-}
-
-/* Returns true if rollcalld keeps its upstreams when it replaces them in resolv.conf. Configuring them would then only
- * stop it from following DHCP and VPNs. */
-static bool server_keeps_upstreams(struct doctor *d)
-{
-    char source[DOCTOR_LISTEN_MAX];
-    doctor_info(d, "upstream_source", source, sizeof(source));
-    return source[0] != '\0';
-}
-
-void doctor_find_upstreams(struct doctor *d, char out[DOCTOR_LISTEN_MAX])
-{
-    out[0] = '\0';
-    if (!server_reads_resolv_conf(d) || server_keeps_upstreams(d))
-        return;
-    size_t len = 0;
-    for (size_t i = 0; i < d->resolv.n_servers; i++) {
-        const char *server = d->resolv.servers[i];
-        if (doctor_has_upstream(d, server, "53")) /* only active upstreams, which excludes rollcalld itself */
-            len += (size_t)snprintf(out + len, DOCTOR_LISTEN_MAX - len, "%s%s", len > 0 ? ", " : "", server);
-    }
-}
-
-/* Returns true if the servers in resolv.conf have taken the place of others that rollcalld knows, as a VPN's do. */
-static bool may_be_held_by_vpn(struct doctor *d)
-{
-    char fallback[DOCTOR_LISTEN_MAX];
-    doctor_info(d, "upstream_fallback", fallback, sizeof(fallback));
-    return server_reads_resolv_conf(d) && fallback[0] != '\0';
-}
-
-/* Adds the advice to name only rollcalld in resolv.conf. If that would remove rollcalld's upstreams, first reports a
- * separate warning that says to configure them, or to wait for the end of a VPN. */
-static void advise_sole_server(struct doctor *d)
-{
-    char upstreams[DOCTOR_LISTEN_MAX];
-    doctor_find_upstreams(d, upstreams);
-    if (upstreams[0] != '\0') {
-        doctor_advise_config(d, "reload");
-        buf_printf(&d->advice, "[forward]\nupstreams = %s\n", upstreams);
-        doctor_report(d, DOCTOR_WARNING,
-                      "configure upstreams first: rollcalld forwards out-of-zone queries to the name servers in "
-                      "resolv.conf, which the next fix replaces");
-    } else if (may_be_held_by_vpn(d)) {
-        doctor_report(d, DOCTOR_WARNING,
-                      "if a VPN client wrote resolv.conf, disconnect it before the next fix; otherwise the VPN's "
-                      "names may stop resolving and be sent to the host's earlier name servers");
-    }
-    doctor_advise(d, d->resolv.is_from_networkmanager ? "networkmanager" : "resolv");
-}
-
 /* Chooses the advice for a name server that failed to resolve the service domain with the error `cause`. */
 static void advise_for(struct doctor *d, const char *server, const struct err *cause)
 {
     if (strcmp(server, RESOLVED_STUB) == 0)
-        doctor_advise(d, "resolved");
+        advise_resolver_command(d);
     else if (doctor_is_loopback(server) && cause->code == ERR_NOTFOUND)
         advise_local_resolver(d, server);
     else if (doctor_is_own_bridge(d, server)) /* The check of the containers gives the settings. */
@@ -204,7 +145,7 @@ static void advise_for(struct doctor *d, const char *server, const struct err *c
     else if (strcmp(d->port, "53") != 0)
         doctor_advise_listen(d, d->address); /* resolv.conf supports only port 53 */
     else
-        advise_sole_server(d);
+        advise_resolver_command(d);
 }
 
 /* Warns if the host has a search list, and `ndots` is so high that full service names count as relative. */
@@ -240,6 +181,8 @@ void doctor_resolv(struct doctor *d)
             continue;
         if (doctor_resolves_domain(d, server, &cause))
             continue;
+        if (n_working > 0 && r->is_from_rollcall && cause.code == ERR_NOTFOUND)
+            break; /* The host's own name servers follow its rollcalld on purpose. */
         advise_for(d, server, &cause);
         if (n_working == 0)
             doctor_report(d, DOCTOR_ERROR, "the name server %s cannot resolve %s: %s", server, d->domain, cause.text);

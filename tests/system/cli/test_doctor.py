@@ -131,44 +131,10 @@ def test_failed_root_ns_query_is_a_warning(host, root, server):
     assert found == {} and state == "warning" and what.endswith("for the root NS records failed: REFUSED")
 
 
-def test_advice_does_not_fix_upstreams_that_the_server_keeps(host, root, server):
-    directory = root(resolv=f"nameserver {UPSTREAM}\n")
-    with host:
-        other = server(dns="127.0.0.13:53", dev=False, config=f"[forward]\nupstreams = {directory}/etc/resolv.conf\n")
-    args = ["--root", directory, "-s", f"127.0.0.1:{other.registry_port}"]
-    assert "upstreams =" not in host.output(host.server.client, *args[2:], "doctor", *args[:2], "--snippet", "resolv")
-    _, found = host.doctor(*args)
-    [advice] = [f for f in found if f["check"] == "resolv.conf"]
-    root(resolv=advice["lines"])
-    other.wait_log("event=upstreams_kept")
-    status, found = host.doctor(*args)
-    assert status == 0 and texts(found, "forwarding") == ["rollcalld forwards out-of-zone queries"]
-
-    root(resolv="nameserver 127.0.0.14\n")  # A VPN client takes over.
-    other.wait_log("event=upstreams_changed")
-    _, found = host.doctor(*args)
-    assert "if a VPN client wrote resolv.conf" in texts(found, "resolv.conf")[0]
-
-
-def test_advice_preserves_the_upstreams(host, root, server):
-    """The advice would overwrite a resolv.conf that is one of several entries, so the server keeps no copy."""
-    directory = root(resolv=f"nameserver {UPSTREAM}\n")
-    with host:
-        other = server(dns="127.0.0.12:53", dev=False,
-                       config=f"[forward]\nupstreams = {directory}/etc/resolv.conf, {directory}/etc/hosts\n")
-    args = ["--root", directory, "-s", f"127.0.0.1:{other.registry_port}"]
-    text = host.output(host.server.client, *args[2:], "doctor", *args[:2], "--snippet", "resolv")
-    assert text.startswith(f"# First: set upstreams = {UPSTREAM} in [forward] of {other.path('rollcalld.conf')}, ")
-    _, found = host.doctor(*args)
-    first, then = [f for f in found if f["check"] == "resolv.conf"]
-    assert (first["file"], first["lines"]) == (other.path("rollcalld.conf"), f"[forward]\nupstreams = {UPSTREAM}\n")
-    assert first["command"] == "systemctl reload rollcalld" and "nameserver 127.0.0.12\n" in then["lines"]
-    other.write("rollcalld.conf", first["lines"])
-    other.signal(signal.SIGHUP)
-    other.wait_log("event=reloaded")
-    root(resolv=then["lines"])
-    status, found = host.doctor(*args)
-    assert status == 0 and texts(found, "forwarding") == ["rollcalld forwards out-of-zone queries"]
+def test_own_name_servers_may_follow_those_of_rollcall_resolver(host, root):
+    lines = f"nameserver 127.0.0.1\nnameserver {UPSTREAM}\n"
+    assert findings(host, root(resolv=lines))["resolv.conf"][0] == "warning"
+    assert findings(host, root(resolv=f"# Start of the lines that rollcall resolver maintains\n{lines}")) == {}
 
 
 # ── the server ──
@@ -376,12 +342,10 @@ def test_unresponsive_name_server_times_out(host):
 
 def test_text_output_includes_the_fix(host, root):
     done = host.output(host.server.client, "-s", f"127.0.0.1:{host.server.registry_port}", "doctor", "--root",
-                       root(resolv=f"nameserver {UPSTREAM}\n"))
+                       root(resolv=f"nameserver {UPSTREAM}\n", nsswitch="hosts: files\n"))
+    assert "\n         in /etc/nsswitch.conf:\n             # " in done
     assert f"""error    resolv.conf the name server {UPSTREAM} cannot resolve service.local: NXDOMAIN
-         in /etc/resolv.conf:
-""" in done
-    assert "\n             nameserver 127.0.0.1\n" in done
-    assert "search service.local" not in done
+         Run `sudo rollcall resolver enable`.""" in done
 
 
 def test_snippets(host):
