@@ -57,7 +57,10 @@ def report(seed, plan, starts, error, record):
         if lines:
             title = f"seed {seed}, step {number + 1} ({plan[number]}):"
             violations.append("\n  ".join([title, *lines, *drill_judge.timeline(record, names, begin, end)]))
-    return {"seed": seed, "violations": violations, "counts": counts}
+    times_ms = sorted(1000 * lookup.seconds for lookup in record.lookups) or [0]
+    lookups = (f"{len(record.lookups)} lookups, 99th percentile {times_ms[len(times_ms) * 99 // 100]:.1f} ms, "
+               f"slowest {times_ms[-1]:.0f} ms")
+    return {"seed": seed, "violations": violations, "counts": counts, "lookups": lookups}
 
 
 def run_schedule(seed, plan, keep):
@@ -67,6 +70,7 @@ def run_schedule(seed, plan, keep):
             site.start()
             starts, error = execute(site, plan)
             site.record.samples = [sample for sample in site.observer.finish() if sample.at >= starts[0] - 5]
+            site.record.lookups = [lookup for lookup in site.observer.lookups if lookup.at >= starts[0]]
             for node in site.nodes:
                 node.end()
         finally:

@@ -17,10 +17,14 @@ Sample = namedtuple("Sample", "at working answers")
 Allowance = namedtuple("Allowance", "name address begin end")
 # One event of a message that the notifier has received, with the members of the webhook.
 Alert = namedtuple("Alert", "at event severity service id reason")
+# One call of getaddrinfo. Its addresses are in the Sample, as the answer of the server APPLICATION.
+Lookup = namedtuple("Lookup", "at name seconds has_failed")
+APPLICATION = "getaddrinfo"
 Finding = namedtuple("Finding", "kind name begin seconds is_violation text")
 
 OUTAGE, DEAD_ADDRESS = "without a working address", "with a dead address"
 MISSED_ALERT, FALSE_ALERT = "of outage without one alert and one recovery", "of false alerts"
+FAILED_LOOKUP = "of failed lookups"
 
 
 @dataclass
@@ -29,6 +33,7 @@ class Record:
     allowances: list = field(default_factory=list)
     events: list = field(default_factory=list)  # (time, what the schedule did)
     alerts: list = field(default_factory=list)
+    lookups: list = field(default_factory=list)
     uneventful: list = field(default_factory=list)  # (begin, end) of the steps in which nothing fails
 
     def allows(self, name, address, at):
@@ -109,7 +114,15 @@ def judge_alerts(record):
                           f"the alert {alert.event} of {alert.service} {alert.id} {what}: {alert.reason}")
 
 
-JUDGES = (judge_outages, judge_dead_addresses, judge_alerts)
+def judge_lookups(record):
+    """Finds the calls of getaddrinfo that no name server answered. No step is an excuse for that."""
+    for lookup in record.lookups:
+        if lookup.has_failed:
+            yield Finding(FAILED_LOOKUP, lookup.name, lookup.at, lookup.seconds, True,
+                          f"getaddrinfo failed for {lookup.name} after {lookup.seconds:.1f} s")
+
+
+JUDGES = (judge_outages, judge_dead_addresses, judge_alerts, judge_lookups)
 
 
 def judge(record):

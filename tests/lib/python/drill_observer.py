@@ -1,6 +1,8 @@
-"""Records the drill as a client sees it: which addresses accept requests, and what each server answers."""
+"""Records the drill as a client sees it: which addresses accept requests, what each server answers, and what
+getaddrinfo returns on a host with a local resolver."""
 
 import asyncio
+import concurrent.futures
 import contextlib
 import functools
 import http.server
@@ -14,7 +16,8 @@ import dns.message
 import dns.rcode
 
 from dns_client import records
-from drill_judge import SAMPLE_S, Alert, Sample
+from drill_judge import APPLICATION, SAMPLE_S, Alert, Lookup, Sample
+from local_resolver import look_up
 
 REACH_S = 1      # A host that acknowledges nothing for this long is dead.
 RESOLVE_S = 5    # A resolver gives up on a server after this time.
@@ -90,18 +93,30 @@ def receive_alerts(host, alerts):
 class Observer(threading.Thread):
     """Runs on `host`, and tries every (address, port) of `endpoints`, whether or not a backend should be there."""
 
-    def __init__(self, host, nodes, names, endpoints):
+    def __init__(self, host, nodes, names, endpoints, resolver):
         super().__init__(daemon=True)
         self.host, self.nodes, self.names, self.endpoints = host, nodes, names, endpoints
         self.samples, self.stopping = [], threading.Event()
+        self.resolver, self.lookups = resolver, []
+        self.pool = concurrent.futures.ThreadPoolExecutor(8)
+
+    def look_up_all(self):
+        """Records each lookup, and returns the results as resolve() does."""
+        results = []
+        for name in self.names:
+            begin = time.monotonic()
+            results.append((name, APPLICATION, look_up(f"{name}.service.local")))
+            self.lookups.append(Lookup(begin, name, time.monotonic() - begin, results[-1][2] is None))
+        return results
 
     async def take_sample(self):
         sample = Sample(time.monotonic(), {name: set() for name in self.names}, {name: {} for name in self.names})
+        lookups = asyncio.get_running_loop().run_in_executor(self.pool, self.look_up_all)
         queries = asyncio.gather(*(resolve(name, node) for name in self.names for node in self.nodes))
         for accepted in await asyncio.gather(*(accepted_names(*endpoint) for endpoint in self.endpoints)):
             for name, address in accepted:
                 sample.working[name].add(address)
-        for name, server, addresses in await queries:
+        for name, server, addresses in await queries + await lookups:
             if addresses is not None:
                 sample.answers[name][server] = addresses
         self.samples.append(sample)
@@ -114,7 +129,8 @@ class Observer(threading.Thread):
         await asyncio.gather(*tasks)
 
     def run(self):
-        with self.host:
+        with self.host, self.resolver:
+            self.resolver.adopt_thread()
             asyncio.run(self.observe())
 
     def finish(self):

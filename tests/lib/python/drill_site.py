@@ -20,6 +20,7 @@ from cluster_failures import ETCD_ARGS
 from drill_judge import GROUP_WAIT_S, Allowance, Record
 from drill_observer import Observer, receive_alerts
 from hosts import NETWORK, Namespace
+from local_resolver import LocalResolver
 from source_tree import source_path
 from waiting import TIMEOUT_S, wait_until
 
@@ -136,7 +137,8 @@ class Site(cluster_faults.Cluster):
         self.instances = [Instance(service, host, has_tag=n == 0 and service.tag is not None) for service in SERVICES
                           for n, host in enumerate(rng.sample(self.applications, service.count))]
         endpoints = [(host.address, service.port) for host in self.applications for service in SERVICES]
-        self.observer = Observer(self.client_host, self.nodes, NAMES, endpoints)
+        resolver = LocalResolver(directory, addresses, upstream=f"{NETWORK}254")
+        self.observer = Observer(self.client_host, self.nodes, NAMES, endpoints, resolver)
 
     def options(self, store, host):
         name = f"node{host.number}"

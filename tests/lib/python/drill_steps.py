@@ -245,6 +245,17 @@ def stall_backends(site):
         instance.signal_backend(signal.SIGCONT)
 
 
+def lose_each_server(site):
+    """The local resolver prefers one of the servers, so each has its turn."""
+    for n in range(NODES):
+        site.note(f"the host of node {n} loses power")
+        power_on = cluster_failures.power_off(site, n)
+        time.sleep(5)
+        power_on()
+        site.nodes[n].wait(HEALING_S)
+        time.sleep(5)
+
+
 def lose_two_servers(site):
     """One instance recovers and the other crashes while only the survivor can learn of it."""
     first, second = site.rng.sample(site.select(name="web"), 2)
@@ -309,6 +320,6 @@ def overwrite_instance(site):
 
 ORDINARY = (deploy, reboot, slow_backends, crash_backend, lose_service, restart_a_server, restart_agent, lose_host)
 FAULTS = (block_one_host, block_all_hosts, expire_certificates, cut_off_drained, slow_handshakes, stall_backends,
-          lose_two_servers, lose_host_without_etcd, freeze_primary, overwrite_instance)
+          lose_two_servers, lose_host_without_etcd, freeze_primary, overwrite_instance, lose_each_server)
 UNEVENTFUL = (deploy, reboot, slow_backends, restart_a_server, restart_agent)  # These must send no alert.
 STEPS = {step.__name__: step for step in ORDINARY + FAULTS}

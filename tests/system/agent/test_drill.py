@@ -6,11 +6,12 @@ import pytest
 
 import cluster_faults
 import drill
-from drill_judge import (DEAD_ADDRESS, FALSE_ALERT, MISSED_ALERT, OUTAGE, SAMPLE_S, Alert, Allowance, Record, Sample,
-                         judge)
+from drill_judge import (DEAD_ADDRESS, FAILED_LOOKUP, FALSE_ALERT, MISSED_ALERT, OUTAGE, SAMPLE_S, Alert, Allowance,
+                         Lookup, Record, Sample, judge)
 
 # The schedule of `make check`. drill_steps.py has all steps.
-STEPS = ["deploy", "reboot", "restart_a_server", "restart_agent", "slow_backends", "block_one_host"]
+STEPS = ["deploy", "reboot", "restart_a_server", "restart_agent", "slow_backends", "block_one_host",
+         "lose_each_server"]
 
 
 @pytest.mark.extended
@@ -18,8 +19,9 @@ STEPS = ["deploy", "reboot", "restart_a_server", "restart_agent", "slow_backends
 def test_short_schedule_keeps_every_service_reachable(tmp_path):
     if reason := cluster_faults.skip_reason():
         pytest.skip(reason)
-    violations = drill.run(int(os.environ["ROLLCALL_SEED"]), STEPS, tmp_path)["violations"]
-    if violations:
+    result = drill.run(int(os.environ["ROLLCALL_SEED"]), STEPS, tmp_path)
+    print(result["lookups"])
+    if violations := result["violations"]:
         pytest.fail("\n".join(violations), pytrace=False)
 
 
@@ -73,6 +75,13 @@ def test_judge_of_alerts(outage_s, is_clean, messages, expected):
     record.alerts = [Alert(at, *kind, "web", None, "") for at, kind in messages]
     record.uneventful = [(0, 60)] if is_clean else []
     assert [finding.kind for finding in judge(record)] == expected
+
+
+def test_judge_of_lookups():
+    record = record_of(HEALTHY)
+    record.lookups = [Lookup(1, "web", 0.2, False), Lookup(2, "web", 15, True)]
+    assert [(finding.kind, finding.begin, finding.is_violation) for finding in judge(record)] == [
+        (FAILED_LOOKUP, 2, True)]
 
 
 def test_failure_names_the_seed_and_the_step_and_has_a_timeline():
