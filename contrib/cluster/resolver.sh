@@ -173,7 +173,7 @@ remove_block() { # FILE
 
 # ── the owner of resolv.conf ──
 
-# Prints the program that manages resolv.conf. With "file", that is dhcpcd, dhclient or nobody.
+# Prints the program that manages resolv.conf. With "file", that is dhcpcd, dhclient or none.
 detect_owner() {
     local origin
     origin=$(readlink -f $resolv_conf && without_block $resolv_conf | grep '^[#;]') || :
