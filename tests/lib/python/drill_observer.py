@@ -112,6 +112,7 @@ class Observer(threading.Thread):
     async def take_sample(self):
         sample = Sample(time.monotonic(), {name: set() for name in self.names}, {name: {} for name in self.names})
         lookups = asyncio.get_running_loop().run_in_executor(self.pool, self.look_up_all)
+        await asyncio.wait([lookups], timeout=0.05)  # Their times would include waits for the interpreter's lock.
         queries = asyncio.gather(*(resolve(name, node) for name in self.names for node in self.nodes))
         for accepted in await asyncio.gather(*(accepted_names(*endpoint) for endpoint in self.endpoints)):
             for name, address in accepted:
