@@ -28,6 +28,7 @@ cluster_parts = \
 	$(srcdir)/contrib/cluster/base.sh \
 	$(srcdir)/contrib/cluster/certificates.sh \
 	$(srcdir)/contrib/cluster/invitation.sh \
+	$(srcdir)/contrib/cluster/tokens.sh \
 	$(srcdir)/contrib/cluster/etcd.sh \
 	$(srcdir)/contrib/cluster/services.sh \
 	$(srcdir)/contrib/cluster/resolver.sh \

@@ -84,6 +84,10 @@ need() { # PROGRAM PACKAGE
 
 # ── files ──
 
+# A variable would not outlast the subshell of a pipeline.
+note_change() { : >"$tmp/changed"; }
+has_changed() { [ -e "$tmp/changed" ]; }
+
 # put FILE MODE [GROUP]: replaces the file atomically with standard input, unless it is already the same.
 put() {
     local new=${1%/*}/.${1##*/}.new
@@ -99,6 +103,7 @@ put() {
     else
         sync "$new"
         mv "$new" "$1"
+        note_change
     fi
 }
 
@@ -125,10 +130,15 @@ put_unit() {
     when_changed "unit-${1//\//-}" "$units/$1" -- systemctl daemon-reload
 }
 
-enable_unit() { systemctl --quiet is-enabled "$1" || quietly systemctl enable "$1"; }
+enable_unit() {
+    ! systemctl --quiet is-enabled "$1" || return 0
+    note_change
+    quietly systemctl enable "$1"
+}
 
 start_unit() {
     enable_unit "$1"
+    is_active "$1" || note_change
     systemctl start "$1"
 }
 

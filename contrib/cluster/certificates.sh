@@ -62,10 +62,16 @@ install_credentials() {
 # Names the hosts for which `renew` has not run since the last stage.
 pending=$state/renewal-pending
 
+# Prints the lines of list_hosts for the other hosts that have not been removed.
+list_other_hosts() { list_hosts | awk -v own="$name" '$1 != own && $4 != "removed"'; }
+
 check_stage_complete() {
-    if [ -s "$pending" ] && [ -z "$is_forced" ]; then
-        fail "first renew or remove these hosts, or add --force: $(xargs <"$pending")"
-    fi
+    local hosts
+    [ -e "$pending" ] && [ -z "$is_forced" ] || return 0
+    hosts=$(list_other_hosts | cut -d ' ' -f 1)
+    hosts=$(grep -xFf "$pending" <<<"$hosts" | xargs) || :
+    [ -z "$hosts" ] || fail "first renew or remove these hosts, or add --force: $hosts"
+    check_new_tokens_are_used
 }
 
 mark_renewed() { # NAME
@@ -74,8 +80,8 @@ mark_renewed() { # NAME
 
 begin_stage() {
     local hosts generation serial
-    hosts=$(list_hosts)
-    awk -v own="$name" '$1 != own { print $1 }' <<<"$hosts" >"$pending"
+    hosts=$(list_other_hosts)
+    awk 'NF { print $1 }' <<<"$hosts" >"$pending"
     read -r generation serial <<<"$(installed_version)"
     put "$state/version" 644 <<<"$((generation + 1)) $serial"
 }
@@ -84,7 +90,7 @@ begin_stage() {
 check_hosts() { # ROLES FUNCTION PROBLEM
     local hosts each each_role each_address
     [ -z "$is_forced" ] || return 0
-    hosts=$(list_hosts)
+    hosts=$(list_other_hosts)
     while read -r each each_role each_address _; do
         [[ $each_role =~ $1 ]] || continue
         "$2" "$each_address" >/dev/null 2>&1 || fail "$each $3; renew or remove it first"
@@ -104,7 +110,12 @@ presents_current_ca() { # ADDRESS
 
 add_ca() {
     begin_stage
-    [ -e "$next_ca_key" ] || create_ca "$next_ca_key"
+    if [ ! -e "$next_ca_key" ]; then
+        outdate_tokens
+        create_ca "$next_ca_key"
+    fi
+    renew_tokens "$role" "$name"
+    install_credentials
     if ! is_signed_by "$state/ca.pem" "$next_ca_key"; then
         { cat "$state/ca.pem" && openssl x509 -in "$next_ca_key"; } | put "$state/ca.pem" 644
     fi
@@ -119,6 +130,7 @@ switch_ca() {
 }
 
 retire_other_cas() {
+    revoke_outdated_tokens
     begin_stage
     openssl x509 -in "$ca_key" | put "$state/ca.pem" 644
 }
@@ -146,7 +158,7 @@ stage_add() {
     if [ -e "$next_ca_key" ] && is_signed_by "$state/ca.pem" "$next_ca_key"; then
         repetition='the new CA is trusted already'
     else
-        step "create a CA, and trust it in addition to the present one" add_ca
+        step "create a CA and tokens, which are valid in addition to the present ones" add_ca
     fi
 }
 
@@ -173,7 +185,7 @@ stage_retire() {
     if ! trusts_only_own_ca; then
         check_stage_complete
         check_hosts 'server|node' presents_current_ca "has no certificate of the new CA"
-        step "trust only the new CA" retire_other_cas
+        step "trust only the new CA and the new tokens" retire_other_cas
     elif [[ $(installed_version) == '0 '* ]]; then
         fail "there is no old CA to retire, and $(describe_only_ca)"
     else
@@ -193,6 +205,7 @@ command_ca() {
     if [ -n "$repetition" ]; then
         say "Nothing has changed: $repetition"
     fi
+    [ "${operands[0]}" != retire ] || [ -n "$is_dry_run" ] || describe_other_secrets
     if [ -s "$pending" ]; then
         conclude "Next, for each of $(xargs <"$pending"): $renewal"
     fi

@@ -18,7 +18,7 @@ list_hosts() {
         echo "learner $learner"
         awk 'NF { print "member", $0 }' <<<"$members"
         awk 'NF { print "node", $0 }' <<<"$nodes"
-        awk 'NF { print "token", $0 }' <<<"$tokens"
+        awk 'NF { sub(/\.[0-9]+$/, "", $1); print "token", $1 }' <<<"$tokens"
     } | awk '
         function role_of(host) {
             if (host in member) return "server"
@@ -30,10 +30,10 @@ list_hosts() {
             if (host in member && member[host] == "learner") return "joining"
             if (host in member && !(host in node)) return "down"
             if (host in member) return node[host]
+            if (!(host in has_token)) return "removed"
             if (role_of(host) == "host") return "-"
             if (!(host in node)) return "invited"
             if (role_of(host) == "server") return "detached"
-            if (node[host] == "leaving" && !(host in has_token)) return "removed"
             return node[host]
         }
         $1 == "learner" { learner[$2] = $3 }
@@ -72,21 +72,49 @@ begin_on_server() {
     load_servers_from_etcd
 }
 
+# Adds SECONDS since a host was last heard to the output of list_hosts, and a line for each host that shares a name.
+add_last_heard() { # HEARD_HOSTS
+    awk -v heard="$1" '
+        BEGIN { n = split(heard, words, "[ \n]") }
+        {
+            n_lines = 0
+            for (i = 1; i < n; i += 3) {
+                if (words[i] != $1 || ($2 != "host" && n_lines > 0)) continue
+                print $1, $2, ($2 == "host" ? words[i + 1] : $3), $4, words[i + 2]
+                n_lines++
+            }
+            if (n_lines == 0) print $0, "-"
+        }'
+}
+
 print_hosts_as_json() {
     jq -c -n -R '[inputs | split(" ") | map(if . == "-" then null else . end)
-        | {name: .[0], role: .[1], address: .[2], state: .[3]}]'
+        | {name: .[0], role: .[1], address: .[2], state: .[3], idle_s: (.[4] | if . then tonumber else . end)}]'
+}
+
+print_hosts() {
+    awk '
+        function ago(s) {
+            if (s == "-") return s
+            if (s < 120) return s "s ago"
+            if (s < 7200) return int(s / 60) "m ago"
+            return int(s / 3600) "h ago"
+        }
+        BEGIN { format = "%-20s %-7s %-16s %-9s %s\n"; printf format, "NAME", "ROLE", "ADDRESS", "STATE", "HEARD" }
+        { printf format, $1, $2, $3, $4, ago($5) }'
 }
 
 command_list() {
-    local hosts
+    local hosts heard
     check_operands 0 0
     is_dry_run=yes # It needs no lock.
     begin_on_server
     hosts=$(list_hosts)
+    heard=$(list_heard_hosts)
     if [ -n "$is_json" ]; then
-        print_hosts_as_json <<<"$hosts"
+        add_last_heard "$heard" <<<"$hosts" | print_hosts_as_json
     else
-        xargs printf '%-20s %-7s %-16s %s\n' NAME ROLE ADDRESS STATE <<<"$hosts"
+        add_last_heard "$heard" <<<"$hosts" | print_hosts
     fi
 }
 
@@ -111,24 +139,37 @@ check_role_is_kept() { # ROLE
     if [ -n "$known_name" ] && [ "$known_role" != "$1" ] && [ "$known_state" != removed ]; then
         fail "$target is a $known_role; to make it a $1, first run: rollcall cluster remove $target"
     fi
-    tokens=$(list_tokens)
-    if [ "$1" != server ] && grep -qxF "admin-$target" <<<"$tokens"; then
-        fail "$target still has an admin token; first run: rollcall token revoke admin-$target"
+    tokens=$(list_tokens | select_tokens admin "$target")
+    if [ "$1" != server ] && [ -n "$tokens" ]; then
+        fail "$target still has an admin token; first run: rollcall token revoke ${tokens%% *}"
     fi
 }
 
+advice_if_taken='choose another, or use rollcall cluster remove or replace'
+
 # An invitation may be repeated, but must not give away the name or the address of another host.
-check_target_is_free() { # ROLE
-    local advice='choose another, or use rollcall cluster remove or replace'
+check_name_is_free() {
     find_host "$target"
+    [ "$known_state" != removed ] || return 0
     if [ "${known_address:--}" != - ] && [ "$known_address" != "$target_address" ]; then
-        fail "$target is the $known_role at $known_address; $advice"
+        fail "$target is the $known_role at $known_address; $advice_if_taken"
     fi
-    [ "$1" != host ] || return 0
+}
+
+check_address_is_free() {
     find_host "$target_address"
     if [ -n "$known_name" ] && [ "$known_name" != "$target" ] && [ "$known_state" != joining ]; then
-        fail "$target_address is the address of $known_name; $advice"
+        fail "$target_address is the address of $known_name; $advice_if_taken"
     fi
+}
+
+# Earlier invitations stay valid, unless they grant more than the new one.
+revoke_wider_tokens() {
+    local tokens
+    tokens=$(list_wider_tokens "$target")
+    confirm_loss_of_leases "$target" "$tokens"
+    # shellcheck disable=SC2086 # Names contain no spaces.
+    [ -z "$tokens" ] || step "revoke the tokens of $target that have more rights" revoke_tokens $tokens
 }
 
 command_invite() {
@@ -146,7 +187,9 @@ command_invite() {
     begin_on_server
     [ "$invited_role" = host ] || need_ca_key
     check_role_is_kept "$invited_role"
-    check_target_is_free "$invited_role"
+    check_name_is_free
+    [ "$invited_role" = host ] || check_address_is_free
+    revoke_wider_tokens
     invite "$invited_role"
 }
 
@@ -162,20 +205,32 @@ need_programs() { # ROLE
     need etcdctl etcd-client
 }
 
+check_invitation_is_for_this_host() {
+    # After a total loss, `init` gives the cluster a new ID, but can keep its CA.
+    if [ "$cluster_id" != "${invitation[cluster]}" ] && ! cmp -s "$state/ca.pem" "$bundle/ca.pem"; then
+        fail "this host is part of another cluster; run rollcall cluster leave first"
+    fi
+    if [ "$name $role" != "${invitation[name]} ${invitation[role]}" ]; then
+        fail "this host is the $role $name, but the invitation is for the ${invitation[role]} ${invitation[name]}"
+    fi
+    if [ "$address" != "${invitation[address]}" ] && [ "${invitation[kind]}" = renew ]; then
+        fail "this host has joined at $address, but the renewal is for ${invitation[address]}"
+    fi
+}
+
 adopt_invitation() {
     if has_identity; then
         load_identity
-        if [ "$cluster_id" != "${invitation[cluster]}" ]; then
-            fail "this host is part of another cluster; run rollcall cluster leave first"
-        fi
-        if [ "$name $role $address" != "${invitation[name]} ${invitation[role]} ${invitation[address]}" ]; then
-            fail "this host is the $role $name, but the invitation is for the ${invitation[role]} ${invitation[name]}"
-        fi
+        check_invitation_is_for_this_host
     elif [ "${invitation[kind]}" = renew ]; then
         fail "this host has not joined, so there is nothing to renew; use rollcall cluster invite"
     fi
     check_invitation_is_current
     cluster_id=${invitation[cluster]} name=${invitation[name]} role=${invitation[role]} address=${invitation[address]}
+    # Configuration management repeats an invitation for years, while the servers change.
+    if has_identity && [ "$(invitation_sum)" = "$(cat "$applied_invitation" 2>/dev/null)" ]; then
+        return
+    fi
     # shellcheck disable=SC2086 # Addresses contain no spaces.
     order_servers ${invitation[servers]}
 }
@@ -190,15 +245,15 @@ Only those in service files will move to the cluster. Save the others with rollc
     fi
 }
 
+applied_invitation=$state/applied/invitation
+invitation_sum() { tail -n 1 "$tmp/received"; }
+
 install_invitation() {
     choose_routable_only
     save_identity
-    install_versioned_credentials
-}
-
-install_versioned_credentials() {
     put "$state/version" 644 <<<"${invitation[version]}"
     install_credentials
+    invitation_sum | put "$applied_invitation" 600
 }
 
 join_as_server() {
@@ -231,10 +286,14 @@ finish_joining() {
     [ -z "$with_resolver" ] || step "point the resolver at the cluster, and verify it" enable_resolver
 }
 
-join_cluster() {
-    local output
+# A token that has just been created may take a second to reach the other nodes.
+check_invited_token() {
+    [ -e "$bundle/host.token" ] || return 0
     credentials=$bundle
-    output=$(as_host status server 2>&1) || fail "cannot use the invitation: $output"
+    retry 2 "use the invitation" as_host status server
+}
+
+join_cluster() {
     if runs_node; then
         check_settings
         confirm_standalone_is_unused
@@ -277,12 +336,14 @@ command_join() {
         check_certificates
     fi
     check_resolver_options
+    check_invited_token
     if [ "${invitation[kind]}" = join ]; then
         join_cluster
     else
-        step "install the renewed certificates in $state" install_versioned_credentials
+        step "install the renewed credentials in $state" install_invitation
         step "apply them" apply_all
     fi
+    has_changed || conclude "Nothing has changed."
 }
 
 # ── refresh ──
@@ -350,6 +411,7 @@ command_renew() {
     begin_on_server
     find_host "$target"
     [ -n "$known_name" ] || fail "there is no host named $target; see rollcall cluster list"
+    [ "$known_state" != removed ] || fail "$target has been removed; to take it back, invite it"
     if [ "$known_role" != host ] && [ "$known_address" = - ]; then
         fail "the address of $target is unknown, because it is $known_state; start, invite or remove it"
     fi
@@ -359,6 +421,7 @@ command_renew() {
         need_ca_key
         step "create certificates for $target" issue_certificates "$known_role" "$target" "$known_address"
     fi
+    [ ! -e "$outdated" ] || step "create new tokens for $target" renew_tokens "$known_role" "$target"
     step "print the renewal of the $known_role $target" print_renewal
 }
 
@@ -413,47 +476,48 @@ remove_known_host() { # after find_host
     [ "$known_role" != server ] || step "update this host's list of servers" follow_servers
 }
 
-# Prints SERVICE ID for each instance that the host's token has registered under a lease, or that is gone and
-# still has an alert. Deregistering such an instance ends the alert.
-list_leases() { # NAME
-    local names services
-    names=$(as_admin ls --json | jq -r '.[].name')
-    mapfile -t services < <(grep . <<<"$names")
-    {
-        as_admin alerts --json 2>/dev/null | jq '.[]' || : # A server of release 1.0 lacks the command.
-        list_instances as_admin "${services[@]}"
-    } | jq -r --arg token "host-$1" '
-        select(.lease_ms > 0 or (.gone and .id)) | select(.author // "" | test(":\($token)(\\.node)?$"))
-        | "\(.service) \(.id)"'
-}
-
 # The leases would expire and raise alerts. While the token is valid, an agent would register the instances again.
+# Deregistering an instance that is gone ends its alert.
 revoke_host() { # NAME
     local leases service id
     leases=$(list_leases "$1")
-    revoke_tokens "$1"
-    while read -r service id; do
+    revoke_tokens_of "$1"
+    while read -r _ service id _; do
         [ -z "$id" ] || as_admin deregister "$service" "$id" >/dev/null || :
     done <<<"$leases"
     mark_renewed "$1"
+    handle_remains "$1"
+}
+
+confirm_shared_removal() { # NAME
+    local addresses
+    addresses=$(list_heard_hosts | awk -v name="$1" '$1 == name { print $2 }' | xargs)
+    [[ $addresses != *' '* ]] || confirm "These hosts share the invitation of $1, and all lose their access: $addresses"
 }
 
 command_remove() {
+    local key=${operands[0]:-} owner
     check_operands 1 1 NAME
-    [[ ${operands[0]} =~ ^$address_pattern$ ]] || parse_name "${operands[0]}"
+    [[ $key =~ ^$address_pattern$ ]] || parse_name "$key"
     begin_on_server
-    find_host "${operands[0]}"
+    find_host "$key"
     if [ -z "$known_name" ]; then
-        say "${operands[0]} is not part of the cluster."
+        owner=$(list_clients | awk -v address="$key" '$2 "" == address && !n++ { print $1 }')
+        [ -z "$owner" ] || find_host "$owner"
+    fi
+    if [ -z "$known_name" ]; then
+        say "$key is not part of the cluster."
+        [ -n "$is_dry_run" ] || handle_remains "$key"
     elif [ "$known_name" = "$name" ]; then
         leave_cluster
     else
+        [ "$known_role" != host ] || confirm_shared_removal "$known_name"
         remove_known_host
         if [ "$known_state" != down ] && [ "$known_state" != invited ]; then
             say "If $known_name is still running, run there: rollcall cluster leave"
         fi
         if [ "$known_role" != host ]; then
-            say "A certificate stays valid until it expires. If $known_name is in the wrong hands, replace the CA."
+            say "If $known_name is in the wrong hands, replace the CA and all tokens; start with: rollcall cluster ca add"
         fi
     fi
 }
@@ -466,16 +530,18 @@ command_replace() {
     need_ca_key
     [ "$target" != "$name" ] || fail "a server cannot replace itself; run the command on another one"
     check_role_is_kept server
+    check_address_is_free
     find_host "$target"
     if [ -z "$known_name" ] || [[ $known_state =~ ^(invited|removed)$ ]]; then
         say "There is no server $target to replace, so this only invites one. To undo: rollcall cluster remove $target"
     elif [ "$known_state" = detached ]; then
         say "$target has no etcd member to remove, so this only invites it again."
     elif ! member_responds "$known_address"; then
+        confirm_loss_of_leases "$target" "$(tokens_of "$target")"
         remove_known_host
+    elif [ "$known_address" != "$target_address" ]; then
+        fail "$target is working at $known_address; to move it, first run there: rollcall cluster leave"
     fi
-    # What remains is either the successor, if the command is repeated, or a server that is not dead.
-    [ -n "$is_dry_run" ] || check_target_is_free server
     invite server
 }
 
@@ -569,7 +635,7 @@ leave_cluster() {
     stop_services
     if [ -n "$others_remain" ]; then
         step "remove this host from etcd" leave_etcd
-        step "revoke the tokens of $name" revoke_tokens "$name"
+        step "revoke the tokens of $name" revoke_tokens_of "$name"
     fi
     [ "$role" != server ] || step "stop etcd, and delete its data" remove_etcd
     step "delete the certificates and tokens in $state" remove_state

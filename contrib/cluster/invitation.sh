@@ -27,9 +27,9 @@ files_of() {
     join-server) echo 'ca.pem host.token node.pem member.pem admin.token ca-key.pem?' ;;
     join-node) echo 'ca.pem host.token node.pem' ;;
     join-host) echo 'ca.pem host.token' ;;
-    renew-server) echo 'ca.pem node.pem? member.pem? ca-key.pem?' ;;
-    renew-node) echo 'ca.pem node.pem?' ;;
-    renew-host) echo 'ca.pem' ;;
+    renew-server) echo 'ca.pem node.pem? member.pem? ca-key.pem? host.token? admin.token?' ;;
+    renew-node) echo 'ca.pem node.pem? host.token?' ;;
+    renew-host) echo 'ca.pem host.token?' ;;
     esac
 }
 
@@ -148,57 +148,4 @@ check_invitation_is_current() {
     elif [ "$generation" -eq "$own_generation" ] && [ "$serial" -lt "$own_serial" ]; then
         fail "the invitation is older than this host's certificates; $advice"
     fi
-}
-
-# ── tokens ──
-
-# The server keeps the tokens that it has issued, so that repeating an invitation does not lock the host out.
-issued=$state/issued
-
-is_rejected() { [[ $("$@" status server 2>&1) =~ WRONGPASS|NOAUTH ]]; } # CLIENT...
-
-# grant CLIENT FILE TOKEN RIGHTS...: adds the token to $bundle as FILE. CLIENT runs rollcall with admin rights.
-grant() {
-    local file=$issued/$3.token output
-    local create=("$1" token create "$3" "${@:4}" --output "$file" --yes)
-    mkdir -p "$issued"
-    # Another server may have revoked it, and that secret must not become valid again.
-    if [ -e "$file" ] && is_rejected "$1" --token-file "$file"; then
-        rm "$file"
-    fi
-    if ! output=$("${create[@]}" 2>&1); then
-        [[ $output == *BADARG* ]] || fail "$output"
-        rm -f "$file"
-        quietly "${create[@]}" --replace
-        say "  The token $3 has a new secret. Its host cannot register until it has joined with this invitation."
-    fi
-    cp "$file" "$bundle/$2"
-}
-
-# The names of a host's tokens record its role, even before it has joined.
-grant_tokens() { # CLIENT ROLE NAME
-    local rights=("write=${write_scope:-*}")
-    [ -z "$read_scope" ] || rights+=("read=$read_scope")
-    if [ "$2" = server ]; then
-        grant "$1" admin.token "admin-$3" admin
-    fi
-    if [ "$2" = node ]; then
-        grant "$1" host.token "host-$3.node" "${rights[@]}"
-    else
-        grant "$1" host.token "host-$3" "${rights[@]}"
-    fi
-}
-
-# Prints the names of the valid tokens.
-list_tokens() { as_admin token list --json | jq -r '.[] | select(.revoked | not) | .name'; }
-
-revoke_tokens() { # NAME
-    local tokens token
-    tokens=$(list_tokens)
-    for token in "host-$1" "host-$1.node" "admin-$1"; do
-        rm -f "$issued/$token.token"
-        if grep -qxF "$token" <<<"$tokens"; then
-            quietly as_admin token revoke "$token" --yes
-        fi
-    done
 }

@@ -16,10 +16,10 @@ cluster: set up a cluster with TLS and tokens, and add or remove its hosts. Run 
   remove NAME                   remove a host, dead or alive, and revoke its tokens
   replace NAME=ADDRESS          remove a dead server, and print an invitation for its successor
   renew [NAME]                  renew this server's certificates, or print a renewal for NAME
-  ca add|switch|retire          replace the CA in three stages
+  ca add|switch|retire          replace the CA and the tokens of all hosts in three stages
   restore [SNAPSHOT]            make this the only server, with an etcd snapshot or its own data
   refresh [ADDRESS]             update this host's list of servers now; a timer does this every minute
-  list                          list the hosts
+  list                          list the hosts, and when each was last heard
   etcdctl ARGUMENT...           run etcdctl against this server's member
 
 options:
@@ -32,6 +32,7 @@ options:
       --days N                  init, invite, replace, renew: lifetime of the certificates (default: $certificate_days)
       --resolver                init, join, refresh: also run rollcall resolver enable
       --verify NAME             with --resolver: a name that must still resolve; repeatable
+      --purge                   remove: also delete the permanent instances, overrides and silences of the host
       --force                   remove, leave, ca: skip the checks that depend on other hosts
                                 join: accept an invitation that is older than what this host has
   -s, --server ADDRESS          init, join: the address of the standalone server on this host
@@ -50,7 +51,7 @@ declare -A options_of=(
     [invite]='--server --node --host --write --read --with-ca-key --days'
     [join]='--force --resolver --verify --server --token-file'
     [leave]='--force'
-    [remove]='--force'
+    [remove]='--force --purge'
     [replace]='--write --read --with-ca-key --days'
     [renew]='--with-ca-key --days'
     [ca]='--force'
@@ -61,7 +62,7 @@ declare -A options_of=(
 )
 
 command='' operands=() given_options=() client_options=() verified_names=()
-is_dry_run='' is_confirmed='' is_forced='' is_json='' with_ca_key='' with_resolver=''
+is_dry_run='' is_confirmed='' is_forced='' is_json='' with_ca_key='' with_purge='' with_resolver=''
 invited='' invited_role='' write_scope='' read_scope=''
 target='' target_address=- # the host that the command is about
 
@@ -130,6 +131,7 @@ read_arguments() {
         -y | --yes) is_confirmed=yes ;;
         --force) is_forced=yes given_options+=("$1") ;;
         --json) is_json=yes given_options+=("$1") ;;
+        --purge) with_purge=yes given_options+=("$1") ;;
         --resolver) with_resolver=yes given_options+=("$1") ;;
         --with-ca-key) with_ca_key=yes given_options+=("$1") ;;
         --server | --node | --host | --write | --read | --days | --verify | --token-file)

@@ -1,0 +1,210 @@
+# The tokens of the hosts. Their names record a host's role, even before it has joined: host-NAME, also admin-NAME for a
+# server, and host-NAME.node for a node. The store has one secret for each name. A host gets another one under a name
+# with a number, such as host-NAME.2, so that it keeps working until it has applied that.
+# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
+
+issued=$state/issued           # The secrets that this server has issued, so that it can repeat an invitation.
+outdated=$state/outdated-tokens # The names of those that `ca retire` will revoke.
+token_number='(\.[0-9]+)?'
+
+is_rejected() { [[ $("$@" status server 2>&1) =~ WRONGPASS|NOAUTH ]]; } # CLIENT...
+
+# list_tokens [CLIENT]: prints NAME RIGHTS for each valid token, from the oldest to the newest.
+list_tokens() {
+    "${1:-as_admin}" token list --json | jq -r 'sort_by(.time_us)[] | select(.revoked | not) | "\(.name) \(.rights)"'
+}
+
+# Passes the lines that begin with the name of a token of this kind. Both arguments are regular expressions.
+select_tokens() { grep -E "^($1)-$2(\.node)?$token_number( |\$)" || :; } # host|admin HOST
+
+# ── issuing ──
+
+# is_token CLIENT FILE NAME RIGHTS...: returns whether the valid token NAME has that secret and those rights. Only then
+# does the server accept the request again. Presenting the secret would make this host one of the token's clients.
+is_token() { [ -e "$2" ] && "$1" token create "${@:3}" --output "$2" --yes &>/dev/null; }
+
+# grant CLIENT FILE NAME RIGHTS...: adds a token to $bundle as FILE. CLIENT runs rollcall with admin rights.
+grant() {
+    local tokens token number=1
+    mkdir -p "$issued"
+    tokens=$(list_tokens "$1" | cut -d ' ' -f 1)
+    for token in $tokens; do
+        if [[ $token =~ ^$3$token_number$ ]] && is_token "$1" "$issued/$token.token" "$token" "${@:4}"; then
+            cp "$issued/$token.token" "$bundle/$2"
+            return
+        fi
+    done
+    token=$3
+    while grep -qsxF "$token" - "$outdated" <<<"$tokens"; do
+        number=$((number + 1))
+        token=$3.$number
+    done
+    rm -f "$issued/$token.token"
+    quietly "$1" token create "$token" "${@:4}" --output "$issued/$token.token" --yes
+    cp "$issued/$token.token" "$bundle/$2"
+}
+
+# The default rights are those of --write and --read.
+grant_tokens() { # CLIENT ROLE NAME [RIGHTS]
+    local rights
+    read -r -a rights <<<"${4:-write=${write_scope:-*} ${read_scope:+read=$read_scope}}"
+    if [ "$2" = server ]; then
+        grant "$1" admin.token "admin-$3" admin
+    fi
+    if [ "$2" = node ]; then
+        grant "$1" host.token "host-$3.node" "${rights[@]}"
+    else
+        grant "$1" host.token "host-$3" "${rights[@]}"
+    fi
+}
+
+# Returns whether each service or prefix of the second list matches one of the first.
+covers() {
+    local patterns wanted pattern item
+    IFS=, read -r -a patterns <<<"${1,,}"
+    IFS=, read -r -a wanted <<<"${2,,}"
+    for item in "${wanted[@]}"; do
+        for pattern in "${patterns[@]}"; do
+            # shellcheck disable=SC2053 # A prefix is a glob pattern.
+            [[ $item != $pattern ]] || continue 2
+        done
+        return 1
+    done
+}
+
+# Prints the host's tokens that permit more than --write and --read do.
+list_wider_tokens() { # NAME
+    local words right
+    list_tokens | select_tokens host "$1" | while read -r -a words; do
+        for right in "${words[@]:1}"; do
+            case $right in
+            write=*) covers "${write_scope:-*}" "${right#*=}" || echo "${words[0]}" ;;
+            read=*) covers "${write_scope:-*},$read_scope" "${right#*=}" || echo "${words[0]}" ;;
+            esac
+        done
+    done | uniq
+}
+
+# ── their use ──
+
+# Prints NAME ADDRESS SECONDS TOKEN for each address from which a node has heard a host's valid token, the latest first.
+list_clients() {
+    local nodes each
+    nodes=$(list_nodes)
+    awk '$2 != "-" && $3 != "down" { print $2 }' <<<"$nodes" | while read -r each; do
+        ask "$(endpoint "$each" "$registry_port")" admin --timeout 2s token list --json 2>/dev/null || :
+    done | jq -r '.[] | select((.revoked | not) and (.name | startswith("host-"))) | .name as $token | .clients[]?
+        | "\($token | ltrimstr("host-") | sub("\\..*"; "")) \(.address) \(.idle_ms / 1000 | floor) \($token)"' |
+        sort -k 3,3n
+}
+
+# Prints NAME ADDRESS SECONDS once for each name and address.
+list_heard_hosts() { list_clients | awk '!seen[$1, $2]++ { print $1, $2, $3 }' | sort -V; }
+
+# Prints TOKEN SERVICE ID KIND for each instance that a token of the host has registered under a lease, or that is gone
+# and still has an alert. KIND is `live` if its client is still renewing.
+list_leases() { # NAME
+    local names services
+    names=$(as_admin ls --json | jq -r '.[].name')
+    mapfile -t services < <(grep . <<<"$names")
+    {
+        as_admin alerts --json 2>/dev/null | jq '.[]' || : # A server of release 1.0 lacks the command.
+        list_instances as_admin "${services[@]}"
+    } | jq -r 'select(.lease_ms > 0 or (.gone and .id))
+        | (if .remaining_ms > 0 and .silent == null then "live" else "dead" end) as $kind
+        | "\(.author // "-" | sub(".*:"; "")) \(.service) \(.id) \($kind)"' | select_tokens host "$1"
+}
+
+confirm_loss_of_leases() { # NAME TOKENS
+    local leases
+    [ -n "$2" ] || return 0
+    leases=$(list_leases "$1" | awk -v tokens=" ${2//$'\n'/ } " '
+        $4 == "live" && index(tokens, " " $1 " ") { print "  " $2, $3 }')
+    [ -z "$leases" ] || confirm "These instances will leave DNS until their host has joined with the new invitation:
+$leases"
+}
+
+# ── revoking ──
+
+revoke_tokens() { # TOKEN...
+    local token
+    for token; do
+        rm -f "$issued/$token.token"
+        quietly as_admin token revoke "$token" --yes
+    done
+}
+
+# Prints the names of the host's valid tokens.
+tokens_of() { list_tokens | select_tokens 'host|admin' "$1" | cut -d ' ' -f 1; }
+
+# The token that this server is using goes last.
+revoke_tokens_of() { # NAME
+    local tokens token own=()
+    tokens=$(tokens_of "$1")
+    for token in $tokens; do
+        if is_token as_admin "$state/admin.token" "$token" admin; then
+            own=("$token")
+        else
+            revoke_tokens "$token"
+        fi
+    done
+    revoke_tokens "${own[@]}"
+}
+
+# Lists what the host's revoked tokens have left, or removes it with --purge. What an admin token has left is the
+# operator's own work.
+handle_remains() { # NAME
+    local tokens token
+    tokens=$(as_admin token list --json | jq -r '.[] | select(.revoked) | .name' | select_tokens host "$1")
+    for token in $tokens; do
+        as_admin token revoke "$token" --yes ${with_purge:+--purge} >/dev/null
+    done
+}
+
+# ── replacing all of them ──
+
+# Any server may have kept the secret of any host, so a new CA comes with new tokens.
+outdate_tokens() {
+    list_tokens | select_tokens 'host|admin' "$name_pattern" | cut -d ' ' -f 1 | put "$outdated" 600
+    rm -rf "$issued"
+}
+
+# Adds the host's new tokens to $bundle. They have the rights of its latest one.
+renew_tokens() { # ROLE NAME
+    local latest
+    latest=$(list_tokens | select_tokens host "$2" | tail -n 1)
+    grant_tokens as_admin "$1" "$2" "${latest#* }"
+}
+
+# This also finds the hosts that share a name. A running host uses its token at each refresh.
+check_new_tokens_are_used() {
+    local hosts
+    [ -e "$outdated" ] && [ -z "$is_forced" ] || return 0
+    hosts=$(list_clients | awk -v recent=$((2 * refresh_interval_s + 30)) '
+        FILENAME != "-" { is_outdated[$1] = 1; next }
+        !($4 in is_outdated) { is_renewed[$1, $2] = 1 }
+        $4 in is_outdated && $3 < recent { host[$1, $2] = $1 " at " $2 }
+        END { for (key in host) if (!(key in is_renewed)) print host[key] }' "$outdated" - | sort | paste -s -d ,)
+    [ -z "$hosts" ] || fail "these hosts have not applied a renewal; renew them, or add --force: ${hosts//,/, }"
+}
+
+revoke_outdated_tokens() {
+    local tokens
+    [ -e "$outdated" ] || return 0
+    tokens=$(list_tokens | cut -d ' ' -f 1)
+    # shellcheck disable=SC2046 # Names contain no spaces.
+    revoke_tokens $(grep -xFf "$outdated" <<<"$tokens")
+    rm "$outdated"
+}
+
+# Names the credentials that only the operator can replace.
+describe_other_secrets() {
+    local tokens token secrets
+    tokens=$(list_tokens | while read -r token _; do [ -e "$issued/$token.token" ] || echo "$token"; done | xargs)
+    secrets=$(as_admin config show 2>/dev/null | awk '
+        /^\[/ { section = $0 }
+        section ~ /^\[notify / && $1 ~ /^(url|password|secret)/ { print "  " section, $1 }')
+    [ -z "$tokens" ] || say "If a lost host knew or may have created one of these other tokens, revoke it: $tokens"
+    [ -z "$secrets" ] || say "A lost server or node knew these secrets, so change them:
+$secrets"
+}
