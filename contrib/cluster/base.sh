@@ -120,7 +120,8 @@ when_changed() {
     sum=$(cat "${files[@]}" | sha256sum)
     if [ "$sum" != "$(cat "$stamp" 2>/dev/null)" ]; then
         "${@:2}"
-        put "$stamp" 600 <<<"$sum"
+        mkdir -p "$stamps"
+        echo "$sum" >"$stamp"
     fi
 }
 

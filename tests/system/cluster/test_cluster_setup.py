@@ -45,6 +45,11 @@ def valid_tokens(server):
     return server.run("rollcall token list | awk 'NR > 1 && !/revoked/ { print $1 }'").stdout.split()
 
 
+def act_as_node(thief, server, token):
+    client = f"redis-cli --tls --insecure --cert node.pem --key node.pem -h {server.address} -p 5380"
+    return thief.run(f"cd {thief.state}; {client} NODE 1 c {token}").stdout
+
+
 def test_hosts_join_and_leave(boot):
     a, b, web1, web2 = boot("a", "b", "web1", "web2")
     create_servers(a, b)
@@ -103,6 +108,9 @@ def test_a_stolen_server_loses_all_access(boot):
     b.run("rollcall cluster remove a --force")  # It keeps running, with a valid certificate.
     assert "has been removed" in b.refusal("rollcall cluster renew a")
     for stage in "add", "switch", "retire":
+        node_key = b.run("rollcall cluster etcdctl get /rollcall/nodes/b").stdout
+        node_token = re.search(r"^token (\w+)", node_key, re.MULTILINE)[1]
+        assert "NOAUTH" not in act_as_node(a, b, node_token)
         output = b.run(f"rollcall cluster ca {stage}").stderr
         c.join(b, "renew c")
         app1.join(b, "renew app")
@@ -111,6 +119,7 @@ def test_a_stolen_server_loses_all_access(boot):
         app2.join(b, "renew app")
     assert "revoke it: backup\n" in output and "[notify chat] url" in output
 
+    assert "NOAUTH" in act_as_node(a, b, node_token)
     for secret in secrets:
         app1.path("/run/stolen").write_text(secret)
         for server in b, c:
