@@ -323,8 +323,11 @@ int cli_cmd_run(struct cli *cli, struct args *a)
     if (status != CLI_OK)
         status = terminate_child(&r, status);
     (void)keepalive_end(&r.keepalive, is_crash);
-    if (has_timed_out || (is_crash && r.keepalive.id[0] == '\0'))
-        report_failed_start(&r, a->operands[0], has_timed_out ? 0 : r.child.status);
+    bool was_registered = r.keepalive.id[0] != '\0';
+    if (has_timed_out)
+        report_failed_start(&r, a->operands[0], 0);
+    else if (is_crash && !was_registered)
+        report_failed_start(&r, a->operands[0], r.child.status);
     /* A requested stop is a success. Supervisors would report the status 128 + SIGTERM as a failure. */
     bool is_stopped = r.stop_signal == SIGTERM && r.child.status == 128 + SIGTERM;
     if (status != CLI_OK || is_stopped)

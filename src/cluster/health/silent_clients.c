@@ -165,7 +165,9 @@ void silent_clients_probe(struct silent_clients *s, struct confirmer *confirmer,
 {
     const struct client_record *c = find_judged_client(s, i);
     bool is_silent = c != NULL && s->are_most_heard && silence_ms(s, c) >= limit_ms(i);
-    if (is_silent && !is_checked(i) && spec_has_keeper(i->spec) && spec_may_accept_tcp(i->spec))
+    if (!is_silent || is_checked(i))
+        return;
+    if (spec_has_keeper(i->spec) && spec_may_accept_tcp(i->spec))
         confirm_probe_port(confirmer, i,
                            (struct port_listener){.on_result = on_port_result, .arg = s, .key = c->by_key.hash});
 }

@@ -361,9 +361,11 @@ static bool apply(struct container *c, const struct inspection *i)
     return c->state.is_restarting; /* A container that keeps crashing then reports its labels only once. */
 }
 
-/* Uses an inspection that an exit has overtaken, because the engine removes the container before the next one. */
+/* Uses an inspection that an exit has overtaken, if the engine removes the container before the next one. */
 static void apply_overtaken(struct container *c, const struct inspection *i)
 {
+    if (!c->is_unseen || !i->may_have_crashed || !api_read_state(i->container).is_auto_removed)
+        return;
     c->state.is_running = false;
     translate(c, i);
     end_exited_run(c);
@@ -400,7 +402,7 @@ static void on_inspected(struct inspection *i, int rc, const char *reason)
         retry_inspection(c, reason);
     else if (!c->has_exited && c->engine->state == ENGINE_UP)
         is_wanted = apply(c, i);
-    else if (c->has_exited && c->is_unseen && i->may_have_crashed && api_read_state(i->container).is_auto_removed)
+    else if (c->has_exited)
         apply_overtaken(c, i);
     inspection_fini(i);
 
