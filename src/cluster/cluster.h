@@ -194,6 +194,7 @@ const struct node_list *cluster_nodes(const struct cluster *c); /* Valid for the
 /* Status of an etcd member, polled about every 10 s. */
 struct cluster_member {
     char endpoint[128], version[16], error[ERR_TEXT_MAX];
+    unsigned n_failures; /* Of the latest polls. */
     bool is_leader, has_no_space;
     bool is_restricted; /* It responds, but denies this etcd user its version, role and size. */
     int64_t db_bytes, db_in_use_bytes, revision;

@@ -38,10 +38,12 @@ static void on_status(void *arg, int code, const char *reason, const struct etcd
         m->current = 0;
         return;
     }
-    if (code == 0)
+    if (code == 0) {
         record_status(m, status);
-    else
+    } else {
         CSTR_COPY(member->error, reason);
+        member->n_failures++;
+    }
     if (status != NULL)
         CSTR_COPY(member->endpoint, status->endpoint);
     m->n = MAX(m->n, m->current + 1);

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "cluster/io/private.h"
 #include "control/notify/io/module.h"
 #include "model/registry/check.h"
@@ -16,8 +17,9 @@
 #define SUBJECT_MAX       256
 #define PROBE_TIMEOUT_MS  2000
 #define PROBE_INTERVAL_MS 10000
-#define RESTART_MS        10000 /* A node may be away for this long without an alert. */
-#define MEMBER_POLL_MS    15000 /* Within this time, the status of every etcd member has been polled again. */
+#define RESTART_MS        10000  /* A node may be away for this long without an alert. */
+#define REFRESH_MS        150000 /* Within this time, `rollcall cluster` takes a removed server out of the endpoints. */
+#define MEMBER_POLL_MS    15000  /* Within this time, the status of every etcd member has been polled again. */
 
 /* Writes a key that sorts nodes in election order: the leader first, then by name. */
 static void sort_key(const struct cluster_node *node, char out[HOST_NAME_SIZE + 1])
@@ -148,10 +150,9 @@ static void check_members(struct local_node *n)
     if (n->time->mono_ms < n->reporter.members_ms)
         return;
     for (size_t i = 0; cluster_member_at(n->cluster, i, &member); i++) {
-        if (member.error[0] == '\0') {
-            has_working = true;
+        has_working |= member.n_failures == 0;
+        if (member.n_failures < 2) /* A single poll may have met a restart. */
             continue;
-        }
         snprintf(reason, sizeof(reason), "%s does not respond, so another failure may cost the quorum: %.200s",
                  member.endpoint, member.error);
         condition.reason = reason;
@@ -203,11 +204,21 @@ static void check_nodes(struct local_node *n)
 {
     struct cluster_node node;
     const void *cursor = NULL;
-    while (cluster_node_next(n->cluster, &cursor, &node))
+    unsigned n_forgotten = 0;
+    while (cluster_node_next(n->cluster, &cursor, &node)) {
         check_node(n, &node);
+        if (node.is_forgotten && node.is_live)
+            n_forgotten++;
+    }
     cursor = NULL;
-    while (cluster_forgotten_next(n->cluster, &cursor, &node))
+    while (cluster_forgotten_next(n->cluster, &cursor, &node)) {
         check_node(n, &node);
+        n_forgotten++;
+    }
+    if (n->reporter.has_counted && n_forgotten > n->reporter.n_forgotten) /* Its etcd member may go too. */
+        n->reporter.members_ms = n->time->mono_ms + REFRESH_MS;
+    n->reporter.n_forgotten = n_forgotten;
+    n->reporter.has_counted = true;
 }
 
 const char *node_outage_reason(const struct cluster_status *status)
@@ -223,7 +234,7 @@ void node_self_check(struct local_node *n)
     cluster_status(n->cluster, &status);
     check_partition(n, &status);
     if (status.is_stale || status.is_full) {
-        n->reporter.members_ms = n->time->mono_ms + MEMBER_POLL_MS;
+        n->reporter.members_ms = MAX(n->reporter.members_ms, n->time->mono_ms + MEMBER_POLL_MS);
         report_outage(n, &status);
         return;
     }
