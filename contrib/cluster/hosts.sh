@@ -455,7 +455,10 @@ wait_for_successors() { # ADDRESS of the one that goes
         fi
     done
     left=$((oldest + 2 * refresh_interval_s + 30 - EPOCHSECONDS))
-    [ $left -le 0 ] || step "wait $left s, until all hosts know another server (--force skips this)" sleep $left
+    [ $left -gt 0 ] || return 0
+    # Hosts ask this server for the list too, and its timer cannot run while this command does.
+    step "update this host's list of servers" apply_servers
+    step "wait $left s, until all hosts know another server (--force skips this)" sleep $left
 }
 
 prepare_removal() { # ADDRESS of a member

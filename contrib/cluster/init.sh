@@ -175,7 +175,7 @@ command_restore() {
     begin
     load_server_identity
     [ ${#operands[@]} -eq 0 ] || [ -s "${operands[0]}" ] || fail "cannot read the snapshot ${operands[0]}"
-    others=$(other_servers)
+    others=$(current_other_servers)
     for each in $others; do
         if member_responds "$each"; then
             fail "etcd is running on $each, which would become a second cluster; run there: systemctl stop etcd"
