@@ -72,7 +72,7 @@ bool lifecycle_is_crash(const struct container_lifecycle *l, int exit_status, bo
 
 bool lifecycle_has_quit_early(const struct container_lifecycle *l, const struct api_state *state, double now_s)
 {
-    return state->restarts_always && !l->was_asked_to_stop && now_s - state->started_s < EARLY_EXIT_S;
+    return !l->was_asked_to_stop && now_s - state->started_s < EARLY_EXIT_S;
 }
 
 bool lifecycle_inspected(struct container_lifecycle *l, const struct api_state *state, bool has_port, uint64_t now_ms)

@@ -55,8 +55,8 @@ bool lifecycle_is_current(const struct container_lifecycle *l, double event_s);
 bool lifecycle_was_killed(const struct container_lifecycle *l);
 /* Returns true if an exit with this status is a crash. */
 bool lifecycle_is_crash(const struct container_lifecycle *l, int exit_status, bool is_podman, uint64_t now_ms);
-/* Returns true if a container that is meant to keep running has ended its run, which `state` describes, at once and of
- * its own accord. That is a crash whatever its exit status. */
+/* Returns true if a container has ended its run, which `state` describes, at once and of its own accord. If it is meant
+ * to keep running, that is a crash whatever its exit status. */
 bool lifecycle_has_quit_early(const struct container_lifecycle *l, const struct api_state *state, double now_s);
 /* Applies the result of a probe. PORT_UNKNOWN means that the agent could not make it. */
 void lifecycle_probed(struct container_lifecycle *l, enum port_state result, uint64_t now_ms);

@@ -42,6 +42,7 @@ struct alert_group {
     uint32_t refs;
     /* The active alerts: of registered instances, of instances that are gone, and of shortages. */
     struct list failures, losses, shortages;
+    bool has_outlived_losses;   /* The service has been up since the latest loss. */
     struct alert *last_crashed; /* may be NULL */
     uint64_t last_order;        /* the highest instance.order at the time of that crash */
 };

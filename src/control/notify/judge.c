@@ -213,6 +213,9 @@ static void judge_removal(struct alert_tracker *tracker, const struct occasion *
     update.is_unregistered = true;
     update.is_automatic_removal = x->u.change.kind == CHANGE_REMOVED || x->u.change.kind == CHANGE_EXPIRED;
     update.n_expected = MAX(o->service->n_served + was_healthy, 1U);
+    struct alert_group *group = alerts_find_group(&tracker->alerts, o->name);
+    if (group != NULL && alert_kind_is_loss(update.event.kind))
+        group->has_outlived_losses = false;
     if (update.event.kind == ALERT_CRASHED) {
         record_crash(tracker, x->u.change.instance, alert, update);
         return;
@@ -319,7 +322,8 @@ static struct service_facts gather_facts(const struct alert_table *table, const 
     };
     if (group == NULL)
         return f;
-    if (!list_is_empty(&group->failures) || !list_is_empty(&group->losses) || !list_is_empty(&group->shortages))
+    bool has_fatal_loss = !list_is_empty(&group->losses) && !group->has_outlived_losses;
+    if (has_fatal_loss || !list_is_empty(&group->failures) || !list_is_empty(&group->shortages))
         f.has_failure = true;
     if (was_down) {
         LIST_FOR_EACH (const struct alert, alert, &table->looping, looping)
@@ -365,6 +369,9 @@ void judge_service(struct alert_tracker *tracker, const struct occasion *o)
 
     struct alert *alert = alerts_find(&tracker->alerts, o->name, NULL);
     struct alert_update update = update_for(o, NULL, reach_verdict(tracker, o, alert));
+    group = alerts_find_group(&tracker->alerts, o->name); /* The updates above may have replaced it. */
+    if (group != NULL && update.event.kind == ALERT_SERVICE_UP)
+        group->has_outlived_losses = true;
     if (update.event.kind == ALERT_SERVICE_DOWN)
         update.event.severity = SEVERITY_CRITICAL;
     update.spec = o->spec;

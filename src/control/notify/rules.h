@@ -9,8 +9,8 @@
 struct service_facts {
     uint32_t n_served;
     uint32_t n_looping; /* instances in a crash loop, which may be served for the moment; 0 unless `was_down` */
-    /* An instance has failed after its start allowance, or was lost by failure and has no replacement, or the service
-     * has a shortage. */
+    /* An instance has failed after its start allowance, or was lost by failure since the service was last up, or the
+     * service has a shortage. */
     bool has_failure;
     bool has_candidate; /* An instance is registered and not drained, so it may yet become healthy. */
     bool was_down;

@@ -215,6 +215,18 @@ def test_an_early_exit_is_a_crash_if_the_engine_always_restarts(host):
     assert alerts(host.server, "stopped") == []
 
 
+def test_a_replacement_that_quits_without_listening_has_crashed(host):
+    host.start_agent()
+    old = host.engine.run("old", WEB)
+    wait_until(host.served)
+    old.begin_stop()
+    old.exit()
+    new = host.engine.run("new", WEB, listens=False)
+    host.wait_state(new, "starting")
+    new.exit()
+    wait_until(lambda: alerts(host.server, "web") == ["crashed", "service_down"], 20)
+
+
 def test_new_container_is_served_once_it_listens(host):
     host.start_agent()
     with socket.create_server((HOST, 0)) as proxy:  # Like docker-proxy, it accepts at once.

@@ -18,6 +18,7 @@
 #include "base/xalloc.h"
 
 #define INSPECTIONS_MAX       8 /* at a time, so that a few locked containers do not delay the others */
+#define SERVERS_MAX           4096
 #define RETRY_MIN_MS          500U
 #define RETRY_MAX_MS          30000U
 #define REMARK_SIZE           sizeof(" (exit status 255)")
@@ -148,13 +149,31 @@ static void put(struct container *c, struct lifecycle_verdict verdict, const cha
     settle(c);
 }
 
+/* Returns whether a container of its service has accepted connections, so that this one is meant to as well. */
+static bool is_known_server(const struct container *c)
+{
+    return c->translation.spec != NULL && json_object_get(c->table->servers, c->translation.service) != NULL;
+}
+
+static void note_server(struct container *c)
+{
+    struct container_table *t = c->table;
+    if (t->servers == NULL)
+        t->servers = xcheck(json_object());
+    if (json_object_size(t->servers) == SERVERS_MAX)
+        json_object_clear(t->servers);
+    if (json_object_set(t->servers, c->translation.service, json_true()) != 0)
+        exit_out_of_memory();
+}
+
 /* Ends a run after its exit, and reports a crash as such, even if the container has not been put yet. */
 static void end_exited_run(struct container *c)
 {
     int exit_status = c->state.exit_status;
     bool is_podman = c->engine->version.is_podman;
     bool is_crash = lifecycle_is_crash(&c->lifecycle, exit_status, is_podman, clock_mono_ms());
-    if (!is_podman && !is_crash) /* Podman does not report a stop. */
+    bool should_keep_running = c->state.restarts_always || (is_known_server(c) && !c->lifecycle.was_open);
+    if (!is_crash && should_keep_running && !is_podman) /* Podman does not report a stop. */
         is_crash = lifecycle_has_quit_early(&c->lifecycle, &c->state, (double)clock_wall_us() / 1e6);
     if (c->is_unseen && is_crash) {
         char remark[REMARK_SIZE];
@@ -198,8 +217,10 @@ static void on_probed(struct port_probe *probe, enum port_state result)
         start_probe(c, c->probed_choice + 1);
         return;
     }
-    if (result == PORT_OPEN)
+    if (result == PORT_OPEN) {
         c->open_port = choices->ports[c->probed_choice].inner;
+        note_server(c);
+    }
     if (result == PORT_OPEN && !is_main) {
         container_request_inspection(c); /* Its translation changes the main port. */
         lifecycle_probed(&c->lifecycle, PORT_UNKNOWN, clock_mono_ms());
@@ -330,7 +351,7 @@ static void apply_running(struct container *c, const struct inspection *i)
     }
     c->lifecycle.has_other_ports = t->choices.n > 1;
     c->lifecycle.has_better_port = t->choices.main > 0;
-    c->lifecycle.is_port_optional = t->choices.is_optional;
+    c->lifecycle.is_port_optional = t->choices.is_optional && !is_known_server(c);
 }
 
 /* Returns false if the container is of no further interest. */

@@ -16,6 +16,7 @@ struct container_table {
     struct source *source;
     struct containers_options options; /* without `engines` */
     json_t *own_networks;              /* of the container in which the agent runs, or NULL */
+    json_t *servers;                   /* has a key for each service with a container that has listened, or is NULL */
     json_t *routable;                  /* agent_location.routable, for the inspections since the last listing */
 
     struct map by_id;

@@ -325,6 +325,7 @@ void containers_free(struct container_source *all)
     curl_loop_free(all->curl);
     json_decref(all->table.own_networks);
     json_decref(all->table.routable);
+    json_decref(all->table.servers);
     if (all->interfaces != NULL)
         freeifaddrs(all->interfaces);
     free(all);

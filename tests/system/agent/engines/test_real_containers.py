@@ -332,7 +332,7 @@ def test_bad_deployments_each_page(host):
         "web-exits": ("", "sh -c 'exit 1'"),
         "web-loops": ("--restart always", "sh -c 'sleep 0.3; exit 1'"),
         "web-unhealthy": (HEALTHCHECK, HTTPD),
-        "web-deaf": ("-p 80", "sleep 1000"),
+        "web-deaf": ("", "sleep 1000"),
         "web-wrong": ("-l rollcall.check=http://:80/missing", HTTPD),
     }
     host.start_container("worker", "-l rollcall.service=web-worker --expose 80", "sleep 1000")  # It is no server.

@@ -210,6 +210,19 @@ static void churn(int count, bool become_healthy)
     }
 }
 
+static void clean_stop_after_a_crash_is_no_outage(void **state)
+{
+    notify_add(&f, "web", "a", 0);
+    notify_add(&f, "web", "canary", 0);
+    crash("canary");
+    expect_after(10 * MINUTE, "0 ops: crashed web/canary\n");
+    dns_fixture_remove(&f.dns, "web", "a");
+    expect_after(10 * MINUTE, "");
+    notify_add(&f, "web", "b", 0);
+    crash("b");
+    expect_after(MINUTE, "1200 ops: service_down web crashed web/b\n");
+}
+
 static void loop_of_new_ids_is_one_message(void **state)
 {
     churn(90, false);
@@ -289,6 +302,7 @@ int main(void)
         TEST(each_replacement_ends_one_loss),
         TEST(replacement_may_precede_the_expiry),
         TEST(loss_ends_after_a_day),
+        TEST(clean_stop_after_a_crash_is_no_outage),
         TEST(loop_of_new_ids_is_one_message),
         TEST(service_stays_down_while_its_only_instance_loops),
         TEST(min_instances_covers_clean_stops_and_absence),
