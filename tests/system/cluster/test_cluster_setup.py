@@ -72,6 +72,12 @@ def test_hosts_join_and_leave(boot):
     assert a.refusal("rollcall cluster invite --host web --write 'api-*'").count("\n  web ") == 2
     a.run("rollcall cluster invite --host web --write web,db")
     assert valid_tokens(a)[4:] == ["host-web", "host-web.2"]
+    web1.run("rollcall drain --self")
+    web1.join(b, "invite --host web --write web,db")
+    wait_until(lambda: ':host-web.2"' in a.run("rollcall ls web --json").stdout)
+    assert web1.resolve(a, "web") == [web2.address]
+    web1.run("rollcall drain --self --off")
+    wait_until(lambda: web1.resolve(a, "web") == [web1.address, web2.address])
     web1.run("rollcall register db 10.0.0.9 80 --id primary --ttl 0; rollcall silence db 1h")
 
     assert f"{web1.address} {web2.address}" in a.refusal(f"rollcall cluster remove {web2.address}")

@@ -43,19 +43,38 @@ static bool is_token_name(const char *text, size_t len)
     return len > 0 && len <= OVERRIDE_TOKEN_MAX;
 }
 
+/* Returns the length of a token's name without a number such as ".2". `rollcall cluster` names the successors of a
+ * host's token so, and the host's clients change to a new one at different times. */
+static size_t without_number(const char *name, size_t len)
+{
+    size_t start = len;
+    while (start > 0 && name[start - 1] >= '0' && name[start - 1] <= '9')
+        start--;
+    bool has_number = start < len && start > 1 && name[start - 1] == '.';
+    return has_number ? start - 1 : len;
+}
+
 int override_host_parse(const char *text, struct override_host *out, struct err *e)
 {
     const char *at = strrchr(text, '@');
-    out->prefix_len = at != NULL ? (size_t)(at + 1 - text) : 0;
-    int rc = parse_plain(text + out->prefix_len, out, e);
+    out->prefix_len = 0;
+    int rc = parse_plain(at != NULL ? at + 1 : text, out, e);
     if (rc != 0 || at == NULL)
         return rc;
+    size_t token_len = without_number(text, (size_t)(at - text));
     size_t size = strlen(out->text) + 1;
-    if (!is_token_name(text, out->prefix_len - 1) || out->prefix_len + size > sizeof(out->text))
+    out->prefix_len = token_len + 1;
+    if (!is_token_name(text, token_len) || out->prefix_len + size > sizeof(out->text))
         return err_set(e, ERR_BADARG, "invalid host \"%.64s\": expected ADDRESS or TOKEN@ADDRESS", text);
     memmove(out->text + out->prefix_len, out->text, size);
-    memcpy(out->text, text, out->prefix_len);
+    memcpy(out->text, text, token_len);
+    out->text[token_len] = '@';
     return 0;
+}
+
+static void format_own_host(const char *token, const char *host, char out[ADDRESS_TEXT_MAX])
+{
+    snprintf(out, ADDRESS_TEXT_MAX, "%.*s@%.160s", (int)without_number(token, strnlen(token, OVERRIDE_TOKEN_MAX)), token, host);
 }
 
 size_t override_own_hosts(const struct instance *i, char out[OWN_HOSTS_MAX][ADDRESS_TEXT_MAX])
@@ -64,13 +83,12 @@ size_t override_own_hosts(const struct instance *i, char out[OWN_HOSTS_MAX][ADDR
     size_t n = 0;
     if (spec_has_keeper(i->spec)) {
         char token[KEEPER_MAX + 1];
-        label_fold(spec_keeper_host(i->spec), text);
-        snprintf(out[n++], ADDRESS_TEXT_MAX, "%.63s@%.160s", spec_keeper_token(i->spec, token), text);
+        format_own_host(spec_keeper_token(i->spec, token), label_fold(spec_keeper_host(i->spec), text), out[n++]);
         return n;
     }
     const char *author = spec_token(i->spec);
     for (char *rest = spec_address(i->spec, text); author != NULL && rest != NULL && n < OWN_HOSTS_MAX;)
-        snprintf(out[n++], ADDRESS_TEXT_MAX, "%.63s@%.160s", author, strsep(&rest, ","));
+        format_own_host(author, strsep(&rest, ","), out[n++]);
     return n;
 }
 
