@@ -110,6 +110,8 @@ EnvironmentFile=$etcd_environment
 EnvironmentFile=$etcd_bootstrap
 EnvironmentFile=-$etcd_once
 ExecStartPost=+rm -f $etcd_once
+# etcd may wait for connections to a peer that has gone, and every write is already on disk.
+TimeoutStopSec=15
 Restart=always
 RestartSec=2
 END

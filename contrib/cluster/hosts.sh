@@ -211,7 +211,8 @@ check_invitation_is_for_this_host() {
         fail "this host is part of another cluster; run rollcall cluster leave first"
     fi
     if [ "$name $role" != "${invitation[name]} ${invitation[role]}" ]; then
-        fail "this host is the $role $name, but the invitation is for the ${invitation[role]} ${invitation[name]}"
+        fail "this host is the $role $name, but the invitation is for the ${invitation[role]} ${invitation[name]};" \
+            "to change that, first run: rollcall cluster leave"
     fi
     if [ "$address" != "${invitation[address]}" ] && [ "${invitation[kind]}" = renew ]; then
         fail "this host has joined at $address, but the renewal is for ${invitation[address]}"
@@ -509,7 +510,7 @@ command_remove() {
         [ -z "$owner" ] || find_host "$owner"
     fi
     if [ -z "$known_name" ]; then
-        say "$key is not part of the cluster."
+        say "$key is not part of the cluster, or has been removed already."
         [ -n "$is_dry_run" ] || handle_remains "$key"
     elif [ "$known_name" = "$name" ]; then
         leave_cluster
