@@ -326,6 +326,9 @@ void host_start(struct host *h, struct cluster_fixture *b, const char *name)
     heap_suspend();
     h->etcd = etcd_model_connect(b->etcd, &h->vhost);
     etcd_shim_init(&h->shim, h->etcd);
+    struct rng process = {.state = 77 + (uint64_t)name[0] + b->time.now_us};
+    uint64_t high = rng_u64(&process);
+    uint64_t low = rng_u64(&process);
     const struct cluster_options o = {.prefix = "/t/",
                                       .node = name,
                                       .address = "10.0.0.1:5380",
@@ -336,8 +339,8 @@ void host_start(struct host *h, struct cluster_fixture *b, const char *name)
                                       .compact_ms = 300000,
                                       .max_proxied = 10000,
                                       .imbalance = 100,
-                                      .token_bits = {(uint64_t)name[0], b->time.now_us},
-                                      .seed = 77 + (uint64_t)name[0] + b->time.now_us};
+                                      .token_bits = {high, low},
+                                      .seed = process.state};
     const struct cluster_deps deps = {.etcd = &h->shim.etcd,
                                       .peers = &h->peers,
                                       .wake = on_wake,

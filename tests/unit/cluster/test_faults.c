@@ -346,7 +346,8 @@ static void on_rewritten(void *arg, int code, const char *reason, const struct e
 {
     (void)reason;
     (void)result;
-    *(bool *)arg = code == 0;
+    assert_int_equal(code, 0);
+    *(bool *)arg = true;
 }
 
 /* Rewrites both keys with their current values in one transaction, as a node does when it batches writes. */
