@@ -83,9 +83,10 @@ struct protocol_server {
     struct listeners listeners;
     ev_timer linger;
     bool is_paused, requires_tls;
-    struct resp_request request;          /* parser scratch space, shared by all connections */
-    struct buf scratch;                   /* scratch buffer for a reply that must queue behind pending ones */
-    struct event renewals[RENEWAL_BATCH]; /* the current connection's batch; the names point into its input */
+    struct resp_request request;                /* parser scratch space, shared by all connections */
+    struct buf scratch;                         /* scratch buffer for a reply that must queue behind pending ones */
+    struct event renewals[RENEWAL_BATCH];       /* the current connection's batch; the names point into its input */
+    struct actor renewal_actors[RENEWAL_BATCH]; /* of the proxied ones */
     size_t n_renewals;
     char read_buffer[CONN_READ_MAX];
 };

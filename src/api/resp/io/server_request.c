@@ -77,6 +77,18 @@ static void run_renewals(struct protocol_server *server)
         core_renewals(server->core, server->renewals, n, server->shared.time);
 }
 
+/* The event's strings are in the connection's input, but the actor of a proxied one ends with its command_call. */
+static void batch_renewal(struct protocol_server *server, const struct event *ev)
+{
+    size_t at = server->n_renewals++;
+
+    server->renewals[at] = *ev;
+    if (ev->is_proxied && ev->actor != NULL) {
+        server->renewal_actors[at] = *ev->actor;
+        server->renewals[at].actor = &server->renewal_actors[at];
+    }
+}
+
 /* Reserves a position in the reply queue and sets *seq to it. A proxied request is only counted, and *seq becomes the
  * peer's request number. Returns 0 or ERR_NOMEM. */
 static int reserve_reply(struct conn *c, const struct event *ev, uint32_t *seq)
@@ -109,7 +121,7 @@ static void run_event(struct conn *c, struct event *ev)
     } else {
         ev->request = request_number(c, seq);
         if (ev->type == EVENT_RENEW)
-            server->renewals[server->n_renewals++] = *ev; /* a plain copy is safe: RENEW holds no references */
+            batch_renewal(server, ev);
         else
             core_event(server->core, ev, server->shared.time);
     }
