@@ -147,8 +147,6 @@ static void check_members(struct local_node *n)
     struct cluster_member member;
     char reason[2 * SUBJECT_MAX];
     bool has_working = false;
-    if (n->time->mono_ms < n->reporter.members_ms)
-        return;
     for (size_t i = 0; cluster_member_at(n->cluster, i, &member); i++) {
         has_working |= member.n_failures == 0;
         if (member.n_failures < 2) /* A single poll may have met a restart. */
@@ -157,7 +155,8 @@ static void check_members(struct local_node *n)
                  member.endpoint, member.error);
         condition.reason = reason;
     }
-    if (has_working)
+    bool may_be_expected = condition.reason != NULL && n->time->mono_ms < n->reporter.members_ms;
+    if (has_working && !may_be_expected)
         alerting_report(n->late.alerting, &condition);
 }
 
