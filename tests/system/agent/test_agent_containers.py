@@ -362,8 +362,7 @@ def test_leftovers_do_not_wait_for_a_second_engine(server, tmp_path, other_engin
         web.status = "exited"  # Its port stays open, as if another container had its address.
         agent.start()
         host.wait_listings(2)
-        host.catch_up()
-        assert not host.listed(web)
+        wait_until(lambda: not host.listed(web), 3, what="the second listing's inspections end")
 
 
 def test_drain_ends_if_the_container_restarts_while_the_agent_is_down(host):

@@ -112,7 +112,7 @@ def test_a_stolen_server_loses_all_access(boot):
         dig +short +tries=1 @{b.address} all.web.service.local | wc -l; done' </dev/null &>/run/lookups &""")
 
     b.run("rollcall cluster remove a --force")  # It keeps running, with a valid certificate.
-    assert "has been removed" in b.refusal("rollcall cluster renew a")
+    assert re.search("has been removed|no host named", b.refusal("rollcall cluster renew a"))  # Its node may restart.
     for stage in "add", "switch", "retire":
         node_key = b.run("rollcall cluster etcdctl get /rollcall/nodes/b").stdout
         node_token = re.search(r"^token (\w+)", node_key, re.MULTILINE)[1]

@@ -117,7 +117,7 @@ def test_every_command(server, options, ca, tmp_path):
     with CliProcess(s, "watch", env=env) as watch, \
             CliProcess(s, *"run --service job --port 1 --wait-port 0 -- sleep 600".split(), env=env):
         watch.wait_line("job")
-    external = {"agent", "cluster"}  # Their own tests use TLS.
+    external = {"agent", "cluster", "resolver"}  # Their own tests use TLS.
     assert set(re.findall(r"^  ([a-z]+) ", s.cli("help").stdout, re.M)) - external == \
         {command.split()[0] for command in commands} | {"doctor", "watch", "run", "forget"}
 
