@@ -3,7 +3,7 @@
 # with a number, such as host-NAME.2, so that it keeps working until it has applied that.
 # shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
 
-issued=$state/issued           # The secrets that this server has issued, so that it can repeat an invitation.
+issued=$state/issued            # The secrets that this server has issued, so that it can repeat an invitation.
 outdated=$state/outdated-tokens # The names of those that `ca retire` will revoke.
 token_number='(\.[0-9]+)?'
 
@@ -197,10 +197,12 @@ revoke_outdated_tokens() {
     rm "$outdated"
 }
 
-# Names the credentials that only the operator can replace.
+# Names the credentials that only the operator can replace, including a new token that a thief has given another secret.
 describe_other_secrets() {
-    local tokens token secrets
-    tokens=$(list_tokens | while read -r token _; do [ -e "$issued/$token.token" ] || echo "$token"; done | xargs)
+    local tokens words secrets
+    tokens=$(list_tokens | while read -r -a words; do
+        is_token as_admin "$issued/${words[0]}.token" "${words[@]}" </dev/null || echo "${words[0]}"
+    done | xargs)
     secrets=$(as_admin config show 2>/dev/null | awk '
         /^\[/ { section = $0 }
         section ~ /^\[notify / && $1 ~ /^(url|password|secret)/ { print "  " section, $1 }')

@@ -124,6 +124,8 @@ def test_a_stolen_server_loses_all_access(boot):
             assert f"app at {app2.address}" in b.refusal("rollcall cluster ca switch")
         app2.join(b, "renew app")
     assert "revoke it: backup\n" in output and "[notify chat] url" in output
+    b.run("rollcall token create admin-c.2 admin --replace")
+    assert "revoke it: backup admin-c.2\n" in b.run("rollcall cluster ca retire").stderr
 
     assert "NOAUTH" in act_as_node(a, b, node_token)
     for secret in secrets:
