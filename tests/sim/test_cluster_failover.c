@@ -654,6 +654,27 @@ static void host_dies_without_etcd(struct fixture *f)
     must(keeps_serving(f, 60000, ALL - 1));
 }
 
+/* No scan runs in between, so nothing has probed the port again. */
+static void verdict_ends_once_it_is_stored(struct fixture *f)
+{
+    f->is_kept = true;
+    begin(f, RENEWED, remote);
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    f->renewing = ALL - 1;
+    f->hanging = 1;
+    must(serves_after(f, 40000, ALL - 1));
+    etcd_model_set_quorum(f->t.nodes.etcd, true);
+    run(f, 20000);
+    f->renewing = ALL;
+    f->hanging = 0;
+    must(serves_after(f, 3000, ALL));
+    f->required = ALL;
+    kill_host(f, 0);
+    for (unsigned k = 0; k < N_BACKENDS; k++)
+        f->node[k] = 1;
+    must(serves_after(f, 15000, ALL));
+}
+
 /* Timeouts alone never empty a service while etcd is down. The other clients' instances have failed in another way. */
 static void last_checked_host_dies_without_etcd(struct fixture *f)
 {
@@ -712,6 +733,7 @@ static const struct scenario {
     SCENARIO(client_fails_over),
     SCENARIO(downtime_does_not_count),
     SCENARIO(host_dies_without_etcd),
+    SCENARIO(verdict_ends_once_it_is_stored),
     SCENARIO(last_checked_host_dies_without_etcd),
     SCENARIO(recovery_raises_no_alert),
 };

@@ -126,9 +126,23 @@ static void add_client(const struct silent_clients *s, struct client_set *set, c
     set->bits[bit / 8] |= mask;
 }
 
+/* Ends the verdict on a silent client once etcd has it. The client may return before the next scan. */
+static void forget_if_stored(struct silent_clients *s, const struct instance *i)
+{
+    if (s->clients.len == 0 || instance_state_is_served(instance_stored_state(i)))
+        return;
+    struct client_record *c = find_client(s, key_of(s, i));
+    if (c != NULL && silence_ms(s, c) >= limit_ms(i)) {
+        map_remove(&s->clients, &c->by_key);
+        free(c);
+    }
+}
+
 void silent_clients_update(struct silent_clients *s, struct instance *i)
 {
     bool was_refused = instance_take_refused_renewal(i);
+    if (!s->is_listening)
+        forget_if_stored(s, i);
     if (!s->is_listening || limit_ms(i) == 0)
         return;
     if (was_refused) {

@@ -12,7 +12,7 @@ import cluster_failures
 import cluster_faults
 from certificates import reload
 from cluster_faults import HEALING_S, NODES, PORT
-from drill_judge import RETURN_S
+from drill_judge import GROUP_WAIT_S, RETURN_S
 from drill_site import SERVICES, Instance
 
 # From health-checks.md, cluster-failures.md and application-hosts.md.
@@ -247,6 +247,7 @@ def stall_backends(site):
 
 def lose_each_server(site):
     """The local resolver prefers one of the servers, so each has its turn."""
+    time.sleep(GROUP_WAIT_S)  # Each change of the leader would postpone the previous step's message by this time.
     for n in range(NODES):
         site.note(f"the host of node {n} loses power")
         power_on = cluster_failures.power_off(site, n)
