@@ -170,3 +170,15 @@ def test_hosts_reconnect_after_a_total_loss(boot):
     app.add_service("db")
     wait_until(lambda: app.resolve(a, "db") == [app.address])
     app.join(a, "renew app")
+
+
+def test_a_restore_keeps_what_the_snapshot_lacks(boot):
+    a, b = boot("a", "b")
+    create_servers(a, b)
+    a.run("""rollcall cluster refresh
+        rollcall cluster etcdctl snapshot save /run/etcd.db
+        rollcall register later 10.0.0.9 80 --ttl 0""")
+    assert "systemctl stop etcd" in a.refusal("rollcall cluster restore --yes /run/etcd.db")
+    b.run("systemctl stop etcd")
+    a.run("rollcall cluster restore --yes /run/etcd.db")
+    assert "10.0.0.9" in a.run("rollcall ls later").stdout
