@@ -7,6 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
+
 /* Recognizes a mistyped IPv4 address, such as 10.0.0.l, which is also a valid host name. */
 static bool resembles_ipv4(const char *name)
 {
@@ -74,7 +76,9 @@ int override_host_parse(const char *text, struct override_host *out, struct err 
 
 static void format_own_host(const char *token, const char *host, char out[ADDRESS_TEXT_MAX])
 {
-    snprintf(out, ADDRESS_TEXT_MAX, "%.*s@%.160s", (int)without_number(token, strnlen(token, OVERRIDE_TOKEN_MAX)), token, host);
+    char stem[OVERRIDE_TOKEN_MAX + 1];
+    cstr_from_bytes(stem, token, without_number(token, strnlen(token, OVERRIDE_TOKEN_MAX)));
+    snprintf(out, ADDRESS_TEXT_MAX, "%.63s@%.160s", stem, host);
 }
 
 size_t override_own_hosts(const struct instance *i, char out[OWN_HOSTS_MAX][ADDRESS_TEXT_MAX])
