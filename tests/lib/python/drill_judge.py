@@ -97,7 +97,8 @@ def judge_alerts(record):
             seconds = len(times) * SAMPLE_S
             if seconds <= delay_s or is_uneventful(times[0]):
                 continue
-            own = [a for a in record.alerts if (a.service, a.id) == (name, None) and a.at >= times[0]]
+            began = times[0] - SAMPLE_S  # The message may precede the first sample.
+            own = [a for a in record.alerts if (a.service, a.id) == (name, None) and a.at >= began]
             sent = [a.event for a in own if a.at <= times[-1] + RETURN_S + delay_s]
             if sent != ["service_down", "service_up"]:
                 yield Finding(MISSED_ALERT, name, times[0], seconds, True,
