@@ -7,6 +7,7 @@
 enum allowance_kind {
     ALLOWANCE_INSTANCE, /* An instance has yet to become healthy. */
     ALLOWANCE_COUNT,    /* A service has yet to reach min_instances. */
+    ALLOWANCE_TAG,      /* The last holder of a check tag has stopped cleanly, and may return. */
     ALLOWANCE_VERDICT,  /* The verdict on a service is pending. It may have left the registry. */
 };
 
@@ -16,7 +17,7 @@ struct allowance {
     enum allowance_kind kind;
     const struct instance *instance; /* for ALLOWANCE_INSTANCE */
     uint64_t began_us;
-    char *reason; /* Owned. Why the instance is critical, or NULL. */
+    char *reason; /* Owned. Why the instance is critical, or the tag, or NULL. */
     char service[];
 };
 

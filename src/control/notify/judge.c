@@ -270,6 +270,17 @@ static void update_tag_alert(struct alert_tracker *tracker, const struct occasio
     update_alert(tracker, alerts_find(&tracker->alerts, o->name, subject), &update);
 }
 
+/* Delays the alert for the tag by a start allowance. Returns false if another tag is waiting, or memory ran out. */
+static bool await_tag(struct alert_tracker *tracker, const struct occasion *o, const char *tag)
+{
+    if (judge_tag(o->service, tag) != ALERT_SHORTAGE)
+        return false;
+    struct allowance *a = allowance_begin(&tracker->allowances, ALLOWANCE_TAG, o->name, NULL, o->wall_us);
+    if (a != NULL && a->reason == NULL)
+        a->reason = strdup(tag);
+    return a != NULL && strcmp(cstr_or_empty(a->reason), tag) == 0;
+}
+
 /* Raises an alert for each check tag that has lost its last holder by this change, unless that is a drain or a restart.
  * A tag that no instance has ever had, such as `replica` on a single database server, raises none. */
 static void judge_former_tags(struct alert_tracker *tracker, const struct occasion *o, const struct effect *x)
@@ -279,8 +290,10 @@ static void judge_former_tags(struct alert_tracker *tracker, const struct occasi
     bool is_paused = kind_of_state[state] == ALERT_REMOVED || state == STATE_STARTING;
     if (old == NULL || (is_paused && !x->u.change.is_removed))
         return;
+    bool is_clean_stop = x->u.change.is_removed && kind_of_removal(x) == ALERT_REMOVED;
     for (size_t k = spec_n_registered_tags(old); k < old->n_tags; k++)
-        update_tag_alert(tracker, o, old->more->tags[k]);
+        if (!is_clean_stop || !await_tag(tracker, o, old->more->tags[k]))
+            update_tag_alert(tracker, o, old->more->tags[k]);
 }
 
 /* Compares the service with min_instances. A shortage must outlast an allowance, in which a restart can complete. */
@@ -438,8 +451,11 @@ static void expire_allowance(struct alert_tracker *tracker, struct allowance *a,
     o.is_count_overdue = a->kind == ALLOWANCE_COUNT;
     o.is_verdict_overdue = a->kind == ALLOWANCE_VERDICT;
     o.has_abandoned_start = o.is_verdict_overdue; /* Otherwise the service is down, and this has no effect. */
+    bool is_about_tag = a->kind == ALLOWANCE_TAG;
     CSTR_COPY(reason, cstr_or_empty(a->reason));
     allowance_end(&tracker->allowances, a);
+    if (is_about_tag && reason[0] != '\0')
+        update_tag_alert(tracker, &o, reason);
     if (i != NULL) {
         o.spec = i->spec;
         judge_instance(tracker, &o, i, reason);

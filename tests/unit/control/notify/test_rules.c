@@ -281,9 +281,10 @@ static void losing_the_last_holder_of_a_check_tag_is_an_alert(void **state)
     report("b", CHECK_PASSING);
     expect_after(MINUTE, "360 ops: passing web/b after 60s restored web/tag primary after 60s\n");
     dns_fixture_remove(&f.dns, "web", "b");
-    expect_after(MINUTE, "420 ops: shortage web/tag primary\n");
+    expect_after(59 * SECOND, "");
+    expect_after(61 * SECOND, "480 ops: shortage web/tag primary\n");
     report("a", CHECK_PASSING);
-    expect_after(MINUTE, "480 ops: restored web/tag primary after 60s\n");
+    expect_after(MINUTE, "540 ops: restored web/tag primary after 60s\n");
     dns_fixture_remove(&f.dns, "web", "a");
     expect_after(HOUR, "");
 }
