@@ -654,6 +654,18 @@ static void host_dies_without_etcd(struct fixture *f)
     must(keeps_serving(f, 60000, ALL - 1));
 }
 
+/* The servers are more likely to be cut off than all hosts to have died. */
+static void all_clients_fall_silent_without_etcd(struct fixture *f)
+{
+    f->is_kept = true;
+    begin(f, RENEWED, remote);
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    run(f, 10000);
+    f->renewing = 0;
+    f->hanging = ALL;
+    must(keeps_serving(f, 60000, ALL));
+}
+
 /* No scan runs in between, so nothing has probed the port again. */
 static void verdict_ends_once_it_is_stored(struct fixture *f)
 {
@@ -733,6 +745,7 @@ static const struct scenario {
     SCENARIO(client_fails_over),
     SCENARIO(downtime_does_not_count),
     SCENARIO(host_dies_without_etcd),
+    SCENARIO(all_clients_fall_silent_without_etcd),
     SCENARIO(verdict_ends_once_it_is_stored),
     SCENARIO(last_checked_host_dies_without_etcd),
     SCENARIO(recovery_raises_no_alert),
