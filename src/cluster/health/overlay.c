@@ -372,9 +372,8 @@ static bool may_empty_service(const struct overlay *o, const struct service *s, 
 /* Returns the state that the instance should have on this node. Each node decides for itself whether the service can
  * spare an instance, because the owners do not know of each other's failures. If failures that may not empty the
  * service would do so, all of them are ignored, so that the last instance to fail does not get all the traffic. */
-static enum instance_state decide_state(const struct overlay *o, struct instance *i)
+static enum instance_state decide_state(const struct overlay *o, struct instance *i, struct finding f)
 {
-    const struct finding f = best_finding(o, i);
     if (f.status != CHECK_CRITICAL)
         return state_with(i, f.status);
     if (f.is_fast && !instance_may_fail_fast(i, f.kind))
@@ -392,11 +391,12 @@ static void apply_finding(struct overlay *o, struct instance *i)
 {
     if (i->is_host_drained)
         return;
-    enum instance_state state = decide_state(o, i);
+    const struct finding f = best_finding(o, i);
+    enum instance_state state = decide_state(o, i, f);
     if (state != i->state) {
         struct event ev = {.type = EVENT_OVERLAY, .service = i->service->name, .id = i->spec->id};
         ev.u.overlay.state = state;
-        ev.u.overlay.reason = best_finding(o, i).reason;
+        ev.u.overlay.reason = f.reason;
         core_event(o->deps.core, &ev, o->deps.time);
     }
     if (i->overlaid != STATE_NONE)

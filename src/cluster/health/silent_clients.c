@@ -91,14 +91,15 @@ static struct client_record *find_client(const struct silent_clients *s, uint64_
 /* Returns the instance's client, which is created if necessary, or NULL if out of memory. */
 static struct client_record *get_client(struct silent_clients *s, const struct instance *i)
 {
-    struct client_record *c = find_client(s, key_of(s, i));
+    uint64_t key = key_of(s, i);
+    struct client_record *c = find_client(s, key);
     if (c != NULL)
         return c;
     c = calloc(1, sizeof(*c));
     if (c == NULL)
         return NULL;
     c->since_ms = s->until_ms;
-    map_insert(&s->clients, &c->by_key, key_of(s, i));
+    map_insert(&s->clients, &c->by_key, key);
     return c;
 }
 

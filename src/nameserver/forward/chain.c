@@ -17,7 +17,9 @@ static bool is_in_other_cluster(const struct forward *f, const struct forward_ro
     if (!f->has_clusters && !f->has_live_routes)
         return false;
     const struct forward_route *other = forward_route_find(&f->options.table, name->wire, name->len);
-    return other != NULL && other != route && (other->is_cluster || other->is_live);
+    if (other == NULL || other == route)
+        return false;
+    return other->is_cluster || other->is_live;
 }
 
 /* Returns true if a source may supply records for `name`. The source is a server of the delegated zone `cut` if that is

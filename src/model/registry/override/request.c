@@ -113,7 +113,8 @@ static int check_limits(const struct registry *r, const struct override *o, bool
     uint32_t max = OVERRIDES_MAX;
     if (!drains_host)
         max -= OVERRIDES_RESERVED;
-    if (!drains_host && !is_forced && o->token[0] != '\0' && has_used_share(r, o->token, max))
+    bool is_limited_by_share = !drains_host && !is_forced && o->token[0] != '\0';
+    if (is_limited_by_share && has_used_share(r, o->token, max))
         return err_set(e, ERR_LIMIT, "token \"%s\" has used its share of the overrides; reset obsolete ones", o->token);
     if (r->settings.n_entries[SETTING_OVERRIDE] >= max)
         return err_set(e, ERR_LIMIT, "the limit of %u overrides is reached; reset those that are obsolete", max);
