@@ -455,7 +455,7 @@ wait_for_successors() { # ADDRESS of the one that goes
             oldest=$since
         fi
     done
-    left=$((oldest + 2 * refresh_interval_s + 30 - EPOCHSECONDS))
+    left=$((oldest + two_refreshes_s - EPOCHSECONDS))
     [ $left -gt 0 ] || return 0
     # Hosts ask this server for the list too, and its timer cannot run while this command does.
     step "update this host's list of servers" apply_servers

@@ -233,6 +233,7 @@ start_agent() {
 # ── following the servers ──
 
 refresh_interval_s=60
+two_refreshes_s=$((2 * refresh_interval_s + 30)) # with time for the commands themselves
 
 start_refresh_timer() {
     put_unit $refresh_unit.service <<END

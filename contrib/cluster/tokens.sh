@@ -180,7 +180,7 @@ renew_tokens() { # ROLE NAME
 check_new_tokens_are_used() {
     local hosts
     [ -e "$outdated" ] && [ -z "$is_forced" ] || return 0
-    hosts=$(list_clients | awk -v recent=$((2 * refresh_interval_s + 30)) '
+    hosts=$(list_clients | awk -v recent="$two_refreshes_s" '
         FILENAME != "-" { is_outdated[$1] = 1; next }
         !($4 in is_outdated) { is_renewed[$1, $2] = 1 }
         $4 in is_outdated && $3 < recent { host[$1, $2] = $1 " at " $2 }
