@@ -169,6 +169,14 @@ regain_access() {
     wait_for_node
 }
 
+has_recovered() { ask_own_node status cluster --json | jq -e '.cluster.recovering != 1'; }
+
+# Only the running processes have what the snapshot lacks, and a new list of servers replaces them. This host's node
+# knows the instances of all nodes, so it also tells when the others have finished.
+wait_for_write_back() {
+    (retry 300 "confirm that etcd has everything, so review rollcall ls" has_recovered) || :
+}
+
 command_restore() {
     local each others
     check_operands 0 1 SNAPSHOT
@@ -190,6 +198,7 @@ command_restore() {
     fi
     servers=("$address")
     step "verify this host's tokens" regain_access
+    step "wait until the nodes have written back what etcd lacks" wait_for_write_back
     step "update this host's list of servers" apply_all
     [ -z "$others" ] || conclude "Next, add the other servers again with rollcall cluster replace."
 }

@@ -165,6 +165,7 @@ struct cluster_counters {
 /* Current state and counters of this node, as filled in by cluster_status(). */
 struct cluster_status {
     bool is_fresh, is_stale;
+    bool is_recovering;         /* etcd may lack what this node has: it is not watched, or a restore has lost keys. */
     uint64_t applied_revision;  /* The registry has all writes up to this public revision. 0 during a resync. */
     bool is_full;               /* etcd rejects writes for lack of space. */
     uint64_t age_ms;            /* Age of the replica, or UINT64_MAX if etcd has not confirmed it yet. */

@@ -259,6 +259,7 @@ struct replica_progress cluster_store_progress(const struct cluster_store *s)
 void cluster_store_status(const struct cluster_store *s, struct cluster_status *out)
 {
     out->is_fresh = !s->freshness.is_paused;
+    out->is_recovering = !replica_is_watching(s) || s->keys.n_lost > 0;
     out->age_ms = cluster_store_age_ms(s);
     out->applied_revision = 0;
     if (!s->replica.needs_resync)

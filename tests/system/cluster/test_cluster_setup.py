@@ -178,7 +178,8 @@ def test_a_restore_keeps_what_the_snapshot_lacks(boot):
     a.run("""rollcall cluster refresh
         rollcall cluster etcdctl snapshot save /run/etcd.db
         rollcall register later 10.0.0.9 80 --ttl 0""")
+    b.run("rollcall register later 10.0.0.8 80 --ttl 0")
     assert "systemctl stop etcd" in a.refusal("rollcall cluster restore --yes /run/etcd.db")
-    b.run("systemctl stop etcd")
+    b.power_off()  # Only a's process knows b's instance now, and it must not be replaced before it has adopted it.
     a.run("rollcall cluster restore --yes /run/etcd.db")
-    assert "10.0.0.9" in a.run("rollcall ls later").stdout
+    assert a.resolve(a, "later") == ["10.0.0.8", "10.0.0.9"]
