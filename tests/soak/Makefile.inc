@@ -23,6 +23,15 @@ drill: rollcalld rollcall rollcall-agent
 	$(srcdir)/tests/soak/drill --programs "$(DRILL_BUILD)" --schedules $(DRILL_SCHEDULES) --seed $(DRILL_SEED) \
 		--at-once $(DRILL_AT_ONCE) $(DRILL_STEPS)
 
+# The same judges during an upgrade from 1.0.0. The last steps show that the upgraded clients have the new protection.
+.PHONY: drill-upgrade
+drill-upgrade: rollcalld rollcall rollcall-agent
+	$(srcdir)/tests/lib/old_release "$(OLD_RELEASE)"
+	for step in upgrade_standalone upgrade_cluster; do \
+		ROLLCALL_TEST_OLD_RELEASE="$(OLD_RELEASE)" $(srcdir)/tests/soak/drill --schedules $(DRILL_AT_ONCE) \
+			--seed $(DRILL_SEED) --at-once $(DRILL_AT_ONCE) $$step block_one_host reboot || exit; \
+	done
+
 clean-local: clean-drill
 .PHONY: clean-drill
 clean-drill:

@@ -6,6 +6,7 @@ import argparse
 import collections
 import json
 import math
+import os
 import pathlib
 import random
 import shutil
@@ -15,8 +16,10 @@ import time
 import cluster_faults
 import drill_judge
 from drill_site import NAMES, Site
-from drill_steps import FAULTS, ORDINARY, STEPS, UNEVENTFUL
+from drill_steps import FAULTS, ORDINARY, UNEVENTFUL
+from drill_upgrade import UPGRADES, upgrade
 
+STEPS = {**{step.__name__: step for step in ORDINARY + FAULTS}, **dict.fromkeys(UPGRADES, upgrade)}
 ROUNDS = 3  # Each has one step of ordinary life and one fault.
 STEP_TIMEOUT_S = 300
 
@@ -35,7 +38,7 @@ def execute(site, plan):
             starts.append(time.monotonic())
             STEPS[name](site)
             site.settle()
-            if STEPS[name] in UNEVENTFUL:
+            if STEPS[name] in (*UNEVENTFUL, upgrade):
                 site.record.uneventful.append((starts[-1], time.monotonic()))
         time.sleep(drill_judge.GROUP_WAIT_S)  # The last messages are still to come.
     except (AssertionError, OSError) as error:
@@ -63,9 +66,15 @@ def report(seed, plan, starts, error, record):
     return {"seed": seed, "violations": violations, "counts": counts, "lookups": lookups}
 
 
+def make_site(directory, seed, first_step):
+    if first_step not in UPGRADES:
+        return Site(directory, random.Random(seed))
+    return Site(directory, random.Random(seed), UPGRADES[first_step], os.environ["ROLLCALL_TEST_OLD_RELEASE"])
+
+
 def run_schedule(seed, plan, keep):
     with tempfile.TemporaryDirectory(prefix="rollcall-drill-") as directory:
-        site = Site(pathlib.Path(directory), random.Random(seed))
+        site = make_site(pathlib.Path(directory), seed, plan[0])
         try:
             site.start()
             starts, error = execute(site, plan)

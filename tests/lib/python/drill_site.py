@@ -53,7 +53,14 @@ class ApplicationHost:
             print(name, token.read_text(), "write=" + ",".join(s.name for s in SERVICES), file=tokens)
         self.client_options = site.client_options(token)
         self.wrapper = ["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', name]
-        self.agent = Agent(None, self.directory, *self.client_options, through=self.wrapper)
+        self.client = site.client
+        self.agent = Agent(None, self.directory, *self.client_options, through=self.wrapper,
+                           programs=os.path.dirname(self.client))
+
+    def use_programs(self, directory):
+        """Takes the agent and `rollcall run` of later starts from `directory`."""
+        at = self.agent.command.index(self.client)
+        self.client = self.agent.command[at] = os.path.join(directory, "rollcall")
 
     def start_agent(self):
         with self.network:
@@ -85,7 +92,7 @@ class Instance:
         command = [sys.executable, "-IS", source_path("tests/lib/fakes/drill_backend.py"), str(port), self.state_path]
         checks = [f"http://:{port}/health"] if self.service.has_check else []
         if self.service.client == "run":
-            command = [*self.host.wrapper, os.environ["ROLLCALL"], "run", *self.host.client_options, "--service", name,
+            command = [*self.host.wrapper, self.host.client, "run", *self.host.client_options, "--service", name,
                        "--port", str(port), *(f"--check={check}" for check in checks), "--", *command]
         with self.host.network, open(self.host.directory / f"{name}.log", "ab") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
@@ -127,11 +134,16 @@ class Instance:
 
 
 class Site(cluster_faults.Cluster):
-    def __init__(self, directory, rng):
+    """A single server is a standalone one. `programs` is a directory with those of another release."""
+
+    def __init__(self, directory, rng, n_servers=cluster_faults.NODES, programs=None):
         self.directory, self.rng, self.record = directory, rng, Record()
-        addresses = [f"{NETWORK}{1 + n}" for n in range(cluster_faults.NODES)]
+        self.client = os.path.join(programs, "rollcall") if programs else os.environ["ROLLCALL"]
+        addresses = [f"{NETWORK}{1 + n}" for n in range(n_servers)]
         self.credentials = ClusterCredentials(directory, ",IP:".join(addresses))
-        super().__init__(etcd_args=ETCD_ARGS, etcd_tls=directory)
+        super().__init__("etcd" if n_servers > 1 else "sqlite", n_servers, etcd_args=ETCD_ARGS, etcd_tls=directory)
+        for node in self.nodes if programs else ():
+            node.server.use_programs(programs)
         self.client_host = self.backend_host
         self.applications = [ApplicationHost(self, f"app{n}") for n in range(APPLICATION_HOSTS)]
         self.instances = [Instance(service, host, has_tag=n == 0 and service.tag is not None) for service in SERVICES
@@ -142,12 +154,14 @@ class Site(cluster_faults.Cluster):
 
     def options(self, store, host):
         name = f"node{host.number}"
-        return {"store.type": store, "etcd.endpoints": self.endpoints(host), "etcd.node": name,
-                "registry.insecure": None, "registry.lease_default": None,
-                **self.credentials.node_options(name, host.address)}
+        options = {"store.type": store, "registry.insecure": None, "registry.lease_default": None,
+                   **self.credentials.node_options(name, host.address)}
+        if store != "etcd":
+            return {key: value for key, value in options.items() if not key.startswith("etcd.")}
+        return {**options, "etcd.endpoints": self.endpoints(host), "etcd.node": name}
 
-    def client_options(self, token):
-        servers = ",".join(f"{node.address}:{node.port}" for node in self.nodes)
+    def client_options(self, token, nodes=None):
+        servers = ",".join(f"{node.address}:{node.port}" for node in nodes or self.nodes)
         return ["--server", servers, "--tls-ca", str(self.credentials.ca.pem), "--token-file", str(token)]
 
     def start(self):
@@ -167,7 +181,7 @@ class Site(cluster_faults.Cluster):
     def admin(self, *words):
         """Runs a command of the client as an administrator, and returns its output."""
         self.note("rollcall " + " ".join(words))
-        return self.client_host.run(os.environ["ROLLCALL"], *self.client_options(self.credentials.token), *words)
+        return self.client_host.run(self.client, *self.client_options(self.credentials.token), *words)
 
     def select(self, **wanted):
         """Returns the instances whose attributes, or those of their service, have the wanted values."""

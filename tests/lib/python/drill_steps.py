@@ -98,8 +98,11 @@ def blocked(site, hosts):
 # ── ordinary life ──
 
 def deploy(site):
+    redeploy(site, site.rng.choice([s for s in SERVICES if s.tag != "primary"]))
+
+
+def redeploy(site, service):
     """Replaces the instances of a service one by one, each with a new one on a free host."""
-    service = site.rng.choice([s for s in SERVICES if s.tag != "primary"])
     for old in site.select(service=service):
         taken = [instance.host for instance in site.select(service=service)]
         new = Instance(service, site.rng.choice([h for h in site.applications if h not in taken]), old.has_tag)
@@ -159,7 +162,10 @@ def restart_a_server(site):
 
 
 def restart_agent(site):
-    host = site.rng.choice(site.applications)
+    restart_agent_of(site, site.rng.choice(site.applications))
+
+
+def restart_agent_of(site, host):
     site.note(f"the agent of {host.address} restarts")
     host.agent.stop()
     host.start_agent()
@@ -323,4 +329,3 @@ ORDINARY = (deploy, reboot, slow_backends, crash_backend, lose_service, restart_
 FAULTS = (block_one_host, block_all_hosts, expire_certificates, cut_off_drained, slow_handshakes, stall_backends,
           lose_two_servers, lose_host_without_etcd, freeze_primary, overwrite_instance, lose_each_server)
 UNEVENTFUL = (deploy, reboot, slow_backends, restart_a_server, restart_agent)  # These must send no alert.
-STEPS = {step.__name__: step for step in ORDINARY + FAULTS}

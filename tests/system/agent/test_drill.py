@@ -1,4 +1,4 @@
-"""Runs one short schedule of the drill, and tests its judges with invented records. See docs/design/testing.md."""
+"""Runs short schedules of the drill, and tests its judges with invented records. See docs/design/testing.md."""
 
 import os
 
@@ -8,21 +8,32 @@ import cluster_faults
 import drill
 from drill_judge import (DEAD_ADDRESS, FAILED_LOOKUP, FALSE_ALERT, MISSED_ALERT, OUTAGE, SAMPLE_S, Alert, Allowance,
                          Lookup, Record, Sample, judge)
+from drill_upgrade import UPGRADES
 
 # The schedule of `make check`. drill_steps.py has all steps.
 STEPS = ["deploy", "reboot", "restart_a_server", "restart_agent", "slow_backends", "block_one_host",
          "lose_each_server"]
 
 
+def pass_drill(steps, logs):
+    if reason := cluster_faults.skip_reason():
+        pytest.skip(reason)
+    result = drill.run(int(os.environ["ROLLCALL_SEED"]), steps, logs)
+    if violations := result["violations"]:
+        pytest.fail("\n".join(violations), pytrace=False)
+    print(result["lookups"])
+
+
 @pytest.mark.extended
 @pytest.mark.seconds(600)
 def test_short_schedule_keeps_every_service_reachable(tmp_path):
-    if reason := cluster_faults.skip_reason():
-        pytest.skip(reason)
-    result = drill.run(int(os.environ["ROLLCALL_SEED"]), STEPS, tmp_path)
-    print(result["lookups"])
-    if violations := result["violations"]:
-        pytest.fail("\n".join(violations), pytrace=False)
+    pass_drill(STEPS, tmp_path)
+
+
+@pytest.mark.seconds(600)
+@pytest.mark.parametrize("step", UPGRADES)
+def test_an_upgrade_from_1_0_loses_nothing(old_release, step, tmp_path):
+    pass_drill([step], tmp_path)
 
 
 def record_of(*phases, allowances=()):
