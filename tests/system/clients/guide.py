@@ -20,6 +20,8 @@ from waiting import TIMEOUT_S, wait_until
 
 # Read-only commands are retried, because records rotate and health checks are asynchronous.
 RETRIED = ("dig ", "getent ", "rollcall ls ", "rollcall explain ")
+# The shell is root, and its namespaces might not contain these.
+STOPS_HOST = re.compile(r"(?<![\w-])(reboot|shutdown|poweroff|halt|kexec)(?![\w-])")
 # Gives the shell its own /etc, /var/lib, /var/backups and /usr/local/bin, laid out as by the Debian packages.
 INSTALL = """
 mkdir etc && mount -t tmpfs -o mode=755 none etc && cp -RP /etc/. etc && mount --bind etc /etc &&
@@ -71,6 +73,8 @@ class Terminal:
 
     def prints(self, command, expected):
         """Returns whether the command succeeds with the expected output, in which "..." matches any text."""
+        code = re.sub(r"(^|\s)# .*", "", command, flags=re.M)
+        assert not STOPS_HOST.search(code), f"{command} would stop the host"
         self.count += 1
         script, log = self.directory / f"{self.count}.sh", self.directory / f"{self.count}.log"
         script.write_text(command, encoding="utf-8")

@@ -57,6 +57,13 @@ def start_etcd(terminal):
     terminal.wait("etcdctl endpoint health")
 
 
+@pytest.mark.parametrize("command", ["sudo reboot", "true; /sbin/shutdown now", "systemctl poweroff", "ssh a halt"])
+def test_terminal_refuses_to_stop_the_host(terminal, command):
+    with pytest.raises(AssertionError, match="would stop the host"):
+        terminal.run(f": '{command}'")  # The quotes make it harmless even if it is not refused.
+    terminal.run("true  # before a reboot")
+
+
 def test_readme(terminal, guide):
     terminal.start_server()
     guide.finish()
