@@ -17,7 +17,7 @@ import tools  # noqa: E402
 
 SERVER_CORE, LOAD_CORE = 0, 1
 SETTLE_SECONDS = 2
-GENERATED = ("RESULTS.md", "chart.svg", "failover.svg", "health-checks.md")
+GENERATED = ("RESULTS.md", "chart.svg", "failover.svg")
 
 
 class Failure(Exception):

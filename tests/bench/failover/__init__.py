@@ -78,7 +78,7 @@ def is_complete(plan):
 
 
 def run(args, directory, progress):
-    """Returns the report section. With a results file, a complete run also updates the guide and the chart."""
+    """Returns the report section. With a results file, a complete run also updates the chart."""
     reason = hosts.skip_reason()
     if reason:
         raise machine.Failure(reason)
@@ -90,5 +90,5 @@ def run(args, directory, progress):
     if args.results and is_complete(plan):
         summary.publish(plan, results, Path(args.results).parent)
     elif args.results:
-        progress.say("failover: the run is incomplete, so the guide and the chart stay as they are")
+        progress.say("failover: the run is incomplete, so the chart stays as it is")
     return summary.text(plan, results)

@@ -1,6 +1,5 @@
 """Formats the results of the failover benchmark as tables, goals and a chart."""
 
-import re
 from statistics import median
 
 import chart
@@ -12,8 +11,7 @@ from .clients import CLIENTS, DIRECT
 from .systems import CLUSTER, CONSUL_INTERVALS, GRPC, HTTP, HTTPS, OURS, TCP
 from .trial import ADD, CRASH, DEAD_HOST, HANG, NEVER, RETURN, STOP
 
-GUIDE = "../../docs/health-checks.md"  # relative to the results file
-BEGIN, END = "<!-- Written by make bench-failover. -->", "<!-- End of the results. -->"
+NOTE = "../../docs/design/benchmarks.md"  # relative to the results file
 END_S = 3  # A failure this close to the end of a trial shows only that the failures went on.
 EVENT_TITLES = {CRASH: "Crash", HANG: "Hang", DEAD_HOST: "Dead host", STOP: "Planned stop", ADD: "Added instance",
                 RETURN: "Return after a crash"}
@@ -176,7 +174,7 @@ def conditions(plan):
 
 def text(plan, results):
     legend = ('Cells have the median and the range. '
-              f'The [health check guide]({GUIDE}#failover-times) explains the tables.')
+              f'The [design note]({NOTE}#failover-benchmark) explains the tables.')
     tables = [client_table(plan, results, event, with_range) for event in plan.events]
     return "\n\n".join([f"{conditions(plan)} {legend}", dns_table(plan, results), *tables, "### Goals",
                         goals(plan, results).text(), *verdict(plan, results)])
@@ -190,13 +188,5 @@ def svg(plan, results):
 
 
 def publish(plan, results, directory):
-    """Writes the chart into `directory`, and the medians into the health check guide."""
+    """Writes the chart into `directory`."""
     (directory / "failover.svg").write_text(svg(plan, results), encoding="utf-8")
-    tables = [client_table(plan, results, event, middle) for event in plan.events]
-    block = "\n\n".join([BEGIN, conditions(plan), dns_table(plan, results), *tables, *verdict(plan, results), END])
-    guide = directory / GUIDE
-    updated, count = re.subn(f"{re.escape(BEGIN)}.*{re.escape(END)}", lambda _: block,
-                             guide.read_text(encoding="utf-8"), flags=re.DOTALL)
-    if count != 1:
-        raise machine.Failure(f"{guide} lacks the lines {BEGIN} and {END}")
-    guide.write_text(updated, encoding="utf-8")

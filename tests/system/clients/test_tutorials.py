@@ -65,6 +65,7 @@ def test_terminal_refuses_to_stop_the_host(terminal, command):
 
 
 def test_readme(terminal, guide):
+    guide.take("agent or client")  # a diagram
     terminal.start_server()
     guide.finish()
 
@@ -164,10 +165,6 @@ def test_installation(terminal, guide):
 def test_layouts(terminal, guide):
     add_network(terminal)
     terminal.start_server()
-    terminal.write("my-server", MY_SERVER)
-    terminal.start(guide.take("rollcall run"))
-    serves(terminal, "web", "10.0.0.5")
-    terminal.stop()
     guide.finish()
 
 
