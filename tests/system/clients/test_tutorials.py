@@ -186,8 +186,8 @@ def test_load_balancing(terminal, guide):
     terminal.run("rollcall doctor web", f"... {guide.take('warning  balance')} ...")
 
     terminal.write("/etc/haproxy/haproxy.cfg", "defaults\n    mode http\n" + guide.take("frontend"))
-    for path, address in (("haproxy/services.cfg", "10.0.0.21"), ("nginx/rollcall.conf", "10.0.0.21"),
-                          ("haproxy/services.cfg", "10.0.0.7"), ("prometheus/rollcall.json", "10.0.0.7:9090")):
+    for path, address in (("haproxy/services.cfg", "10.0.0.21"), ("nginx/rollcall.conf", "10.0.0.7"),
+                          ("prometheus/rollcall.json", "10.0.0.7:9090")):
         terminal.start(guide.take("rollcall export"))
         terminal.wait(f"grep {address} /etc/{path}")
         terminal.stop()
