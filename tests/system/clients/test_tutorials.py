@@ -235,7 +235,6 @@ def test_operations(terminal, guide):
     serves(terminal, "all.web", "10.0.0.6")
     guide.run("rollcall drain --host")
     serves(terminal, "web", "10.0.0.5 10.0.0.6")
-    terminal.run("vi() { printf '[dns]\\nttl = 2s\\n' >>$1; }")
     guide.run("rollcall events")
 
     terminal.run("rollcall token create ops admin --yes >ops.token && export ROLLCALL_TOKEN_FILE=ops.token")
@@ -321,11 +320,12 @@ def test_shared_settings(terminal, guide):
         terminal.run(f"rollcalld --dns {ip}:53 --registry {ip}:5380 --http {ip}:8500 -o etcd.node={node}"
                      f" -o etcd.address={ip}:5380 -o server.state_dir=/var/lib/rollcall/{node} &")
     terminal.wait("rollcall status cluster", "... live ... live ... live ...")
-    settings = guide.take("[dns]")
+    terminal.run("vi() { printf '[dns]\\nttl = 3s\\n' >>$1; }")
+    settings = guide.take("[dns]")  # The steps before it publish version 1.
     terminal.write("shared.conf", settings.replace("ttl = 2s", "ttl = 1s"))
-    terminal.run("for n in 1 2 3; do echo old$n >hook-secret && rollcall config apply shared.conf; done")
+    terminal.run("for n in 1 2; do echo old$n >hook-secret && rollcall config apply shared.conf; done")
     terminal.write("shared.conf", settings)
-    terminal.run("echo new >hook-secret; vi() { :; }")
+    terminal.run("echo new >hook-secret")
     guide.finish()
 
 
