@@ -76,11 +76,9 @@ def test_getting_started(guide):
 
 @pytest.mark.extended
 def test_access_control(terminal, guide):
-    add_certificate(terminal, "http")
     terminal.start_server()
     guide.run("rollcall token list")
     terminal.run("! rollcall --token-file shop.token register db 10.0.0.1 1")
-    terminal.run("rollcall token create ops admin --file /etc/rollcall/tokens")
     guide.run("sudo rm /etc/rollcall/rescue")
     terminal.run("! rollcall ls")
     terminal.run("export ROLLCALL_TOKEN_FILE=new-admin.token")
