@@ -28,7 +28,8 @@ packages_debian="build-essential debhelper dpkg-dev libcmocka-dev python3 netbas
 # etcd is unpacked rather than installed, because installing it starts a server.
 packages_etcd="etcd-server etcd-client"
 # Resolvers that the snippets in contrib/resolver are tested with.
-packages_resolvers="bind9 dnsmasq-base systemd-resolved network-manager libnss-mdns avahi-daemon"
+packages_resolvers="bind9 dnsmasq-base pdns-recursor knot-resolver dns-root-data systemd-resolved network-manager
+    libnss-mdns avahi-daemon"
 # Third-party programs used by the tests. They are unpacked because installing most of them starts servers.
 packages_unpacked="bind9-utils $packages_etcd haproxy nginx prometheus unbound nscd knot nsd $packages_resolvers
     postgresql patroni python3-etcd nats-server nftables zsh zsh-common mariadb-server-core"

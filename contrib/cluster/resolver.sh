@@ -327,7 +327,7 @@ enable_resolver() {
         undo_resolver
     fi
     names=$(names_to_keep)
-    # The name server's own name has no address if it listens only on wildcard addresses.
+    # In release 1.0, the name server's own name has no address if it listens only on wildcard addresses.
     if [[ ! $(json_strings dns_listen <<<"$status") =~ ^((0\.0\.0\.0|\[::\]):[0-9]+,?)+$ ]]; then
         names="ns.${resolver_domains[0]} $names"
     fi

@@ -71,6 +71,8 @@ libcli_a_SOURCES = \
 	src/cli/export/formats.c \
 	src/cli/export/output.c \
 	src/cli/export/output.h \
+	src/cli/export/static_records.c \
+	src/cli/export/static_records.h \
 	src/cli/input/endpoint.c \
 	src/cli/input/endpoint.h \
 	src/cli/input/instance.c \
@@ -110,8 +112,10 @@ snippet_files = \
 	contrib/resolver/bind.conf \
 	contrib/resolver/coredns.conf \
 	contrib/resolver/dnsmasq.conf \
+	contrib/resolver/kresd.conf \
 	contrib/resolver/networkmanager.conf \
 	contrib/resolver/nsswitch.conf \
+	contrib/resolver/powerdns.conf \
 	contrib/resolver/resolv.conf \
 	contrib/resolver/resolved.conf \
 	contrib/resolver/unbound.conf

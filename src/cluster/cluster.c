@@ -167,9 +167,13 @@ int cluster_preload(struct cluster *c, const struct store_record *saved, uint64_
 
 void cluster_save_nodes(const struct cluster *c, struct buf *out)
 {
-    LIST_FOR_EACH (const struct node, n, membership_nodes(c->membership), link)
-        if (n->token != NULL && node_is_listed(n))
-            buf_printf(out, "%s %s %s\n", n->name, n->address, n->token);
+    LIST_FOR_EACH (const struct node, n, membership_nodes(c->membership), link) {
+        if (n->token == NULL || !node_is_listed(n))
+            continue;
+        buf_printf(out, "%s %s %s\n", n->name, n->address, n->token);
+        if (n->owner.ns_offer[0] != '\0')
+            buf_printf(out, "ns_offer=%s\n", n->owner.ns_offer);
+    }
 }
 
 uint64_t cluster_saved_nodes_version(const struct cluster *c)
@@ -182,10 +186,18 @@ void cluster_preload_nodes(struct cluster *c, const char *text)
     char name[256], address[NODE_ADDRESS_MAX], token[PEER_TOKEN_MAX];
     int len;
     while (sscanf(text, "%255s %255s %32s%n", name, address, token, &len) == 3) {
-        if (cluster_store_preload_node(c->store, name, address, token) != 0)
-            return;
+        char offer[NS_OFFER_MAX] = "";
         text += len;
+        if (sscanf(text, " ns_offer=%159s%n", offer, &len) == 1)
+            text += len;
+        if (cluster_store_preload_node(c->store, name, address, token, offer) != 0)
+            return;
     }
+}
+
+void cluster_set_ns_offer(struct cluster *c, const char *offer)
+{
+    membership_set_ns_offer(c->membership, offer);
 }
 
 void cluster_set_timing(struct cluster *c, const struct cluster_options *o)

@@ -75,6 +75,8 @@ int cluster_new(const struct cluster_options *o, const struct cluster_deps *deps
 void cluster_free(struct cluster *c);
 /* Takes session_ms, max_staleness_ms, stale_ms and grace_ms from `o`. No lease expires early as a result (rule 11). */
 void cluster_set_timing(struct cluster *c, const struct cluster_options *o);
+/* Announces the text in the node key, so that the other nodes see it as owner.ns_offer. It has no spaces. */
+void cluster_set_ns_offer(struct cluster *c, const char *offer);
 
 /* The cluster as a shared store for the core. The vtable's open, close and load are not used. */
 extern const struct store_vtable store_cluster;
@@ -108,9 +110,10 @@ bool cluster_may_preload(const struct cluster *c);
 /* Queues an instance from a local snapshot for the registry. It lasts until the initial load, and is never written to
  * etcd. Returns 0, ERR_NOMEM or ERR_FORMAT. */
 int cluster_preload(struct cluster *c, const struct store_record *saved, uint64_t snapshot_revision) MUST_CHECK;
-/* Appends a line "NAME ADDRESS TOKEN" for each recent node, for a local snapshot. The tokens are secret. */
+/* Appends the lines "NAME ADDRESS TOKEN" and "ns_offer=OFFER" for each recent node, for a local snapshot. The tokens
+ * are secret. */
 void cluster_save_nodes(const struct cluster *c, struct buf *out);
-uint64_t cluster_saved_nodes_version(const struct cluster *c); /* Changes when that text gains a line or a token. */
+uint64_t cluster_saved_nodes_version(const struct cluster *c); /* Grows with each new line, token or offer. */
 /* Assumes until the initial load that the nodes in such a text still run, so that this node can talk to them. Stops at
  * an invalid line, or if out of memory. */
 void cluster_preload_nodes(struct cluster *c, const char *text);

@@ -23,7 +23,7 @@
 #define KEY_EPOCH "epoch"
 /* + KEY: key-value state outside the registry (store_vtable.kv_put). */
 #define KEY_STATE "state/"
-/* + NODE: address, token, incarnation, feature level and clock skew. Attached to the node's etcd session. */
+/* + NODE: address, token, incarnation, feature level, clock skew and DNS addresses. Attached to its session. */
 #define KEY_NODES "nodes/"
 /* + NODE: a copy of the latest node key, which outlasts the session. */
 #define KEY_HOLDERS "holders/"

@@ -12,6 +12,8 @@ libdaemon_a_SOURCES = \
 	src/daemon/metrics.c \
 	src/daemon/modules.c \
 	src/daemon/modules.h \
+	src/daemon/ns_address.c \
+	src/daemon/ns_address.h \
 	src/daemon/reload.c \
 	src/daemon/schema.c \
 	src/daemon/schema.h \

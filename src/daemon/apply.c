@@ -5,65 +5,27 @@
 #include <string.h>
 
 #include "base/log.h"
+#include "daemon/ns_address.h"
 #include "daemon/server.h"
 #include "platform/etcd/options.h"
 #include "platform/net/hostnet/clients.h"
 
-/* Addresses of the name server ns.DOMAIN: [dns] ns_address, or by default the bound listening addresses. */
-struct ns_addresses {
-    uint8_t v4[CONFIG_LIST_MAX][4], v6[CONFIG_LIST_MAX][16];
-    size_t n_v4, n_v6;
-};
-
-/* Returns true if an earlier DNS listener has the same IP address as listener `i`. */
-static bool is_duplicate_address(const struct sockets *s, size_t i)
+/* Sets the addresses of ns.DOMAIN, and tells the other nodes those of this one. */
+static void choose_ns_addresses(struct server *s, const struct config *c, struct ns_addresses *out)
 {
-    const struct config_listen *at = &s->dns[i];
-    size_t len = at->is_v6 ? 16 : 4;
-    for (size_t k = 0; k < i; k++)
-        if (s->dns[k].is_v6 == at->is_v6 && memcmp(s->dns[k].address, at->address, len) == 0)
-            return true;
-    return false;
-}
-
-/* Adds the distinct IP addresses of the DNS listeners to `out`, except wildcard addresses. */
-static void ns_from_sockets(const struct sockets *s, struct ns_addresses *out)
-{
-    for (size_t i = 0; i < s->n_dns; i++) {
-        if (listen_is_wildcard(&s->dns[i]) || is_duplicate_address(s, i))
-            continue;
-        if (s->dns[i].is_v6)
-            memcpy(out->v6[out->n_v6++], s->dns[i].address, 16);
-        else
-            memcpy(out->v4[out->n_v4++], s->dns[i].address, 4);
-    }
-}
-
-/* Returns true if the domain's zone file names its own name servers, or has an address for `ns`. */
-static bool zone_has_name_server(const struct publish_domain *d, const struct dns_name *ns)
-{
-    if (d->zone == NULL)
-        return false;
-    return zone_find(d->zone, &d->apex, DNS_NS) != NULL || zone_find(d->zone, ns, DNS_A) != NULL ||
-           zone_find(d->zone, ns, DNS_AAAA) != NULL;
-}
-
-/* Warns about each domain whose name server has no address, because resolvers that follow a delegation need one. */
-static void warn_missing_ns_address(const struct zones *n)
-{
-    for (size_t i = 0; i < n->n_domains; i++) {
-        const struct publish_domain *d = &n->domains[i];
-        struct dns_name ns = d->apex;
-        char text[DNS_NAME_TEXT_MAX];
-        if (dns_name_prepend(&ns, "ns", 2) != 0)
-            continue;
-        if (zone_has_name_server(d, &ns))
-            continue;
-        log_event(LOG_LEVEL_WARN, "ns_without_address", "name", dns_name_text(ns.wire, text), "reason",
-                  "the name server has no address record because [dns] listen has only wildcard addresses; set [dns] "
-                  "ns_address if other servers delegate to this one",
-                  NULL);
-    }
+    char offer[NS_OFFER_MAX];
+    const struct ns_host host = {.sockets = &s->sockets,
+                                 .network = &s->network->current,
+                                 .node_address = s->local_node != NULL ? s->node.ip : "",
+                                 .default_address = s->network->address.text};
+    ns_address_offer(&host, offer);
+    if (s->local_node != NULL)
+        s->node.set_ns_offer(s->local_node, offer);
+    *out = (struct ns_addresses){.n_v4 = c->dns.n_ns_v4, .n_v6 = c->dns.n_ns_v6};
+    memcpy(out->v4, c->dns.ns_v4, sizeof(out->v4));
+    memcpy(out->v6, c->dns.ns_v6, sizeof(out->v6));
+    if (out->n_v4 + out->n_v6 == 0)
+        ns_address_choose(offer, s->node.nodes, out);
 }
 
 /* Returns true if any service can fail over to another cluster. */
@@ -91,18 +53,12 @@ static bool add_resolver(void *arg, const struct config_network *network)
     return true;
 }
 
-/* Applies the domains, zone files, regions and response options to the publisher. Warns if the name server has no
- * address. */
+/* Applies the domains, zone files, regions and response options to the publisher. */
 static int apply_names(struct server *s, const struct inputs *in)
 {
     const struct config *c = in->config;
-    struct ns_addresses ns = {.n_v4 = c->dns.n_ns_v4, .n_v6 = c->dns.n_ns_v6};
-    memcpy(ns.v4, c->dns.ns_v4, sizeof(ns.v4));
-    memcpy(ns.v6, c->dns.ns_v6, sizeof(ns.v6));
-    if (ns.n_v4 + ns.n_v6 == 0)
-        ns_from_sockets(&s->sockets, &ns);
-    if (ns.n_v4 + ns.n_v6 == 0)
-        warn_missing_ns_address(&in->names);
+    struct ns_addresses ns;
+    choose_ns_addresses(s, c, &ns);
     char folded[REGION_NAME_MAX + 1];
     const char *local_region = NULL;
     if (c->dns.region != NULL)
@@ -136,17 +92,16 @@ static int apply_names(struct server *s, const struct inputs *in)
                     .n_resolvers = resolvers.n},
     };
     memcpy(o.failover, c->dns.policy.failover, sizeof(o.failover));
+    registry_count_quiet_change(s->registry); /* Makes `rollcall export --watch` read the static records again. */
     return publish_configure(s->publisher, &o, s->time->now_ms);
 }
 
 void server_apply_networks(struct server *s)
 {
-    if (!s->inputs->config->dns.client_subnet_from.has_local)
-        return;
     int rc = apply_names(s, s->inputs);
     if (rc != 0)
         log_event(LOG_LEVEL_WARN, "networks_unknown", "reason", err_string(rc), "impact",
-                  "[dns] client_subnet_from matches the previous networks of this host; reload to retry", NULL);
+                  "ns.DOMAIN and [dns] client_subnet_from may have outdated addresses; reload to retry", NULL);
 }
 
 void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out)

@@ -60,10 +60,11 @@ int server_read_and_apply(struct server *s, struct err *e)
         return rc;
     inputs_log_overridden(next);
     warn_if_restart_needed(s->initial->config, next->config);
+    struct inputs *previous = s->inputs;
+    s->inputs = next; /* A module may emit an event that applies them again. */
     modules_reloaded(&s->modules, next, &s->limits);
-    if (s->inputs != s->initial && s->inputs != s->at_workers)
-        inputs_free(s->inputs);
-    s->inputs = next;
+    if (previous != s->initial && previous != s->at_workers)
+        inputs_free(previous);
     s->tokens.is_outdated = true;
     server_tokens_update(s);
     return 0;

@@ -52,10 +52,10 @@ static void on_module_event(void *arg, enum module_event event)
         server_tokens_update(s);
         ev_break(s->loop, EVBREAK_ALL); /* ends the wait in server_join */
     }
-    if (event == MODULE_ADDRESSES_CHANGED) {
+    if (event == MODULE_ADDRESSES_CHANGED || event == MODULE_DEFAULT_ADDRESS_CHANGED || event == MODULE_NODES_CHANGED)
         server_apply_networks(s);
+    if (event == MODULE_ADDRESSES_CHANGED)
         listen_watch_update(&s->listen_watch);
-    }
     modules_emit(&s->modules, event);
 }
 

@@ -154,7 +154,7 @@ void server_fit_limits(struct server *s, const struct config *c);
 
 /* Applies the options that can fail, at startup and on reload. */
 int server_apply(struct server *s, const struct inputs *in, struct err *e) MUST_CHECK;
-/* Applies [dns] client_subnet_from again if it depends on the host's networks. Logs a failure. */
+/* Applies again what depends on the host's networks or the cluster's nodes. Logs a failure. */
 void server_apply_networks(struct server *s);
 /* Derives the registry's options from `c` and the store type. `out` points into `c`. */
 void server_registry_options(const struct server *s, const struct config *c, struct registry_options *out);

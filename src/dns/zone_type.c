@@ -2,6 +2,7 @@
  * response building and clients rely on. Unknown types are accepted as opaque data. */
 #include "dns/zone_type.h"
 
+#include <arpa/inet.h>
 #include <ctype.h>
 #include <ldns/ldns.h>
 #include <strings.h>
@@ -259,4 +260,44 @@ int zone_rdata_compare(uint16_t type, const uint8_t *a, const uint8_t *b, size_t
         }
     }
     return 0;
+}
+
+/* Appends the RDATA of a type that consists of addresses, 16-bit numbers, names and character-strings. */
+static void format_fields(uint16_t type, const uint8_t *wire, size_t len, struct buf *out)
+{
+    char text[DNS_NAME_TEXT_MAX];
+    if (type == DNS_A || type == DNS_AAAA) {
+        buf_puts(out, inet_ntop(type == DNS_A ? AF_INET : AF_INET6, wire, text, sizeof(text)));
+        return;
+    }
+    if (type != DNS_TXT) {
+        for (size_t i = 0; zone_type_field(type, i) == LDNS_RDF_TYPE_INT16; i++, wire += 2)
+            buf_printf(out, "%u ", wire_get16(wire));
+        buf_puts(out, dns_name_text(wire, text));
+        return;
+    }
+    for (size_t at = 0; at < len; at += 1U + wire[at]) {
+        buf_puts(out, at == 0 ? "\"" : " \"");
+        for (const uint8_t *c = wire + at + 1; c <= wire + at + wire[at]; c++)
+            if (*c < ' ' || *c > '~' || *c == '"' || *c == '\\')
+                buf_printf(out, "\\%03u", *c);
+            else
+                buf_putc(out, (char)*c);
+        buf_putc(out, '"');
+    }
+}
+
+void zone_rdata_format(uint16_t type, const uint8_t *wire, size_t len, struct buf *out)
+{
+    static const uint16_t common[] = {DNS_A, DNS_NS, DNS_CNAME, DNS_PTR, DNS_MX, DNS_TXT, DNS_AAAA, DNS_SRV, DNS_DNAME};
+    for (size_t i = 0; i < ARRAY_LEN(common); i++) {
+        if (type == common[i]) {
+            buf_printf(out, "%s\t", ldns_rr_descript(type)->_name);
+            format_fields(type, wire, len, out);
+            return;
+        }
+    }
+    buf_printf(out, "TYPE%u\t\\# %zu ", type, len);
+    for (size_t i = 0; i < len; i++)
+        buf_printf(out, "%02x", wire[i]);
 }

@@ -6,6 +6,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/buf.h"
+
 /* Returns the type with this mnemonic, ignoring case, or 0. */
 uint16_t zone_type_by_name(const char *name);
 /* Returns sample RDATA for error messages, or "". */
@@ -20,5 +22,8 @@ bool zone_type_is_meta(uint16_t type);
 const char *zone_rdata_check(uint16_t type, const uint8_t *wire, size_t len);
 /* Compares well-formed RDATA of equal length like memcmp, but ignores the case of names. */
 int zone_rdata_compare(uint16_t type, const uint8_t *a, const uint8_t *b, size_t len);
+/* Appends the type, a tab and well-formed RDATA in presentation format. Uncommon types get the generic form of
+ * RFC 3597, which every server reads alike. */
+void zone_rdata_format(uint16_t type, const uint8_t *wire, size_t len, struct buf *out);
 
 #endif

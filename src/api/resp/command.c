@@ -55,6 +55,8 @@ static const struct command table[] = {
     {"REGIONS", 2, 2, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<service>",
      "shows which regions serve the clients of each region", command_regions},
     {"NODES", 1, 1, RIGHT_ANY, COMMAND_READS, "", "lists the nodes of the cluster", command_nodes},
+    {"ZONE", 2, 3, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<domain> [<cursor>]",
+     "lists the static records of a domain", command_zone},
     {"FORGET", 2, 2, RIGHT_ADMIN, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<node>",
      "declares that a node is gone on purpose; returns 1 if it is still live, otherwise 0", command_forget},
     {"WATCH", 1, 5, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY,

@@ -1,10 +1,13 @@
 /* Commands that read the registry: PICK selects one instance, LIST lists services or instances, REGIONS shows which
- * regions serve each region's clients, EXPLAIN says whether and why a name resolves, and NODES lists the cluster. */
+ * regions serve each region's clients, EXPLAIN says whether and why a name resolves, NODES lists the cluster, and ZONE
+ * the static records. */
 
 #include "api/explain/explain.h"
 #include "api/resp/command_private.h"
 #include "api/resp/listing.h"
 #include "api/resp/resp_backend.h"
+#include "dns/reverse.h"
+#include "nameserver/publish/resolve.h"
 
 /* ── PICK ── */
 
@@ -209,5 +212,44 @@ enum command_outcome command_nodes(struct command_call *call)
 
     render_nodes(resp_backend_init(&backend, &call->reply), NULL, cluster != NULL ? cluster->nodes : NULL,
                  &call->client->access);
+    return COMMAND_REPLIED;
+}
+
+/* ── ZONE ── */
+
+/* ZONE <domain> [<cursor>]: replies with one page of static records. The high half of a cursor is the zone version. */
+enum command_outcome command_zone(struct command_call *call)
+{
+    const struct publisher *p = call->server->publisher;
+    uint64_t version = publish_zone_version(p) & INT32_MAX;
+    uint64_t cursor = 0;
+    struct dns_name apex;
+
+    if (!command_authorize(call, RIGHT_READ, NULL))
+        return COMMAND_REPLIED;
+    if (dns_name_parse(call->argv[1].text, &apex, NULL) != 0)
+        return command_bad_arg(call, 1, "a domain name");
+    if (call->argc == 3 && !command_parse_number(&call->argv[2], &cursor))
+        return command_bad_arg(call, 2, "a cursor");
+    if (cursor != 0 && cursor >> 32 != version)
+        return command_fail(call, ERR_UNAVAILABLE, "the zone has changed while it was being read; try again");
+    dns_name_fold_exact(&apex);
+    size_t next = (uint32_t)cursor;
+    struct buf records = {0};
+    if (publish_static_text(p, &apex, &next, &records) != 0)
+        return command_fail(call, ERR_BADARG, "this server has no domain \"%.120s\"", call->argv[1].text);
+    const char *text = buf_cstr(&records);
+    if (records.failed) {
+        buf_fini(&records);
+        return command_fail_nomem(call);
+    }
+    struct resp_backend backend;
+    struct writer *w = resp_backend_init(&backend, &call->reply);
+    writer_open_map(w, NULL);
+    writer_text(w, "records", text);
+    writer_number(w, "cursor", next != 0 ? (version << 32 | next) : 0);
+    writer_text(w, "ptr_domain", reverse_is_arpa(apex.wire, apex.len) ? publish_ptr_domain(p) : NULL);
+    writer_close_map(w);
+    buf_fini(&records);
     return COMMAND_REPLIED;
 }

@@ -16,7 +16,6 @@
 #define DOMAIN_MAX          120 /* the same limit as in rollcalld */
 #define LABEL_LEN_MAX       63
 #define DEFAULT_DOMAIN      "service.local"
-#define DEFAULT_NS          "localhost" /* a placeholder that needs no glue record */
 #define DEFAULT_TTL_S       5
 #define DEFAULT_INTERVAL_MS 1000
 #define INTERVAL_MAX_MS     3600000
@@ -42,7 +41,8 @@ const struct arg_row export_options[] = {
     {KEY_TAG, 0, "tag", "TAG", "export only instances with this tag"},
     {KEY_PORT, 0, "port", "NAME", "use this named port instead of the main port, and omit instances without it"},
     {KEY_DOMAIN, 0, "domain", "NAME", "domain for the hosts and zone formats (default: " DEFAULT_DOMAIN ")"},
-    {KEY_NS, 0, "ns", "NAME", "name server for the zone format; must be outside the domain (default: " DEFAULT_NS ")"},
+    {KEY_NS, 0, "ns", "NAME",
+     "name server for the zone format; repeatable (default: those in the server's zone file, or localhost)"},
     {KEY_ZONE_TTL, 0, "zone-ttl", "DURATION", "record TTL for the zone format (default: 5s)"},
     {KEY_MINIMUM, 0, "min-instances", "[SERVICE=]N",
      "write nothing if fewer than N instances are served, in total or for SERVICE; repeatable (default: "
@@ -153,7 +153,9 @@ static int read_option(struct export *x, const struct arg_row *row, char *value)
     case KEY_DOMAIN:
         return read_name(x, row->name, value, &x->options.domain);
     case KEY_NS:
-        return read_name(x, row->name, value, &x->options.ns);
+        if (x->options.n_ns == FORMAT_NS_MAX)
+            return cli_usage(x->cli, "--ns cannot be given more than %d times", FORMAT_NS_MAX);
+        return read_name(x, row->name, value, &x->options.ns[x->options.n_ns++]);
     case KEY_ZONE_TTL:
         status = read_duration(x, row->name, value, (uint64_t)INT32_MAX * 1000, &ms);
         x->options.ttl_s = (uint32_t)MAX(ms / 1000, 1);
@@ -282,7 +284,7 @@ int cli_cmd_export(struct cli *cli, struct args *a)
 {
     struct export x = {.cli = cli,
                        .format = &format_services,
-                       .options = {.domain = DEFAULT_DOMAIN, .ns = DEFAULT_NS, .ttl_s = DEFAULT_TTL_S},
+                       .options = {.domain = DEFAULT_DOMAIN, .ttl_s = DEFAULT_TTL_S},
                        .interval_ms = DEFAULT_INTERVAL_MS};
     unsigned seen = 0;
     const struct arg_row *row;

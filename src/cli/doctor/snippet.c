@@ -68,6 +68,10 @@ static const char *list_separator(const char *setting)
         return "; ";
     if (ascii_has_prefix(setting, "forward ."))
         return " ";
+    if (ascii_has_prefix(setting, "forward-zones"))
+        return ";";
+    if (ascii_has_prefix(setting, "policy.add("))
+        return "', '";
     if (ascii_has_prefix(setting, "servers="))
         return ",";
     return NULL;
@@ -82,7 +86,7 @@ static const char *fill_servers(const char *at, size_t line_start, const struct 
     snprintf(new_line, sizeof(new_line), "\n%s", xbuf_cstr(out) + line_start);
     const char *setting = new_line + strspn(new_line, "\n ");
     const char *rest = fill_address(at, &v->servers[0], out);
-    bool is_comment = setting[0] == '#' || setting[0] == '/';
+    bool is_comment = setting[0] == '#' || setting[0] == '/' || setting[0] == '-';
     if (is_comment) /* A comment names only the first server. */
         return rest;
 
@@ -138,7 +142,7 @@ void snippet_fill(const char *text, const struct snippet_values *v, struct buf *
 /* If the first line is a comment starting with `prefix`, consumes it and returns its value. Otherwise returns NULL. */
 static const char *consume_header(char **text, const char *prefix)
 {
-    char *at = *text + strspn(*text, "#/ ");
+    char *at = *text + strspn(*text, "#/- ");
     char *end = strchr(at, '\n');
     bool is_comment = at != *text;
     if (!is_comment || end == NULL || !ascii_has_prefix(at, prefix))

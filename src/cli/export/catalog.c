@@ -237,6 +237,7 @@ int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal
         return err_set(e, ERR_FORMAT, "invalid instance \"%.64s\": %s", reply_field_text(map, "id", ""), cause.text);
     out->state = state_of(reply_field_text(map, "state", ""));
     out->ordinal = ordinal;
+    out->has_host = reply_field(map, "resolved") != NULL;
     out->is_stopping = reply_field_is_true(map, "stopping");
     out->is_served = reply_field_is_true(map, "served");
     int64_t srv_weight = reply_field_number(map, "srv_weight", 0);

@@ -21,6 +21,7 @@ struct catalog_instance {
     enum instance_state state;
     bool is_served;   /* healthy, or served by protection mode */
     bool is_stopping; /* drained only by its own client, until it is registered again */
+    bool has_host;    /* Its addresses are those of a host name. */
     uint16_t srv_weight;
     /* Owned. For each of the spec's listed names, the flags of the records that the server gives the instance there.
      * Where the server does not say, as in version 1.0 or for a name that is not published, a served instance has

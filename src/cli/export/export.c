@@ -191,6 +191,20 @@ static bool check_minimums(const struct export_job *job)
 
 /* ── writing the file ── */
 
+/* Reads the static records for a whole zone. If they cannot be had at all, the export goes without them. */
+static int read_static_records(struct export_job *job, struct client *c, struct err *e)
+{
+    struct err cause = {.code = 0};
+    if (job->x->format != &format_zone || !job->x->options.is_unlisted)
+        return 0;
+    int rc = static_records_read(c, job->x->options.domain, &job->run.statics, &cause);
+    if (rc == ERR_NOTFOUND)
+        format_warn(&job->run, "the zone lacks the server's static records: %s", cause.text);
+    else if (rc != 0)
+        return err_set(e, rc, "%s", cause.text);
+    return 0;
+}
+
 /* Reads the services from the server, and writes the whole formatted export to the temporary file. Returns 0 or an
  * error. */
 static int write_text(struct export_job *job, struct client *c, struct err *e)
@@ -245,6 +259,8 @@ int export_write(struct export *x, struct client *c, enum export_outcome *outcom
     int rc = output_begin(&job.output, x->path, e);
     job.output.is_secret = x->options.backup != NULL;
     if (rc == 0)
+        rc = read_static_records(&job, c, e);
+    if (rc == 0)
         rc = write_text(&job, c, e);
     if (rc == 0) {
         print_warnings(&job);
@@ -252,6 +268,7 @@ int export_write(struct export *x, struct client *c, enum export_outcome *outcom
     } else {
         output_abort(&job.output);
     }
+    static_records_fini(&job.run.statics);
     buf_fini(&job.text);
     buf_fini(&job.warnings);
     return rc;

@@ -9,13 +9,16 @@
 
 #include "base/buf.h"
 #include "cli/export/catalog.h"
+#include "cli/export/static_records.h"
 
 #define FORMAT_SERIAL_WIDTH 10 /* decimal digits of a 32-bit serial number */
 #define FORMAT_TEXT_MAX     256
+#define FORMAT_NS_MAX       16
 
 struct format_options {
-    const char *domain; /* service domain, without a trailing dot */
-    const char *ns;     /* the zone's name server, without a trailing dot */
+    const char *domain;            /* service domain, without a trailing dot */
+    const char *ns[FORMAT_NS_MAX]; /* the zone's name servers, without a trailing dot */
+    size_t n_ns;
     uint32_t ttl_s;
     const char *backup; /* JSON members that make a service file a backup, or NULL */
     const char *port;   /* named port to export, or NULL for the instance's main port */
@@ -26,6 +29,7 @@ struct format_options {
 /* The state of one output file. The caller may flush and empty `out` between callbacks. */
 struct format_run {
     const struct format_options *options;
+    struct static_records statics; /* zone format */
     struct buf *out;
     struct buf *warnings; /* one line for each item that the format cannot represent */
     size_t n_instances;   /* instances written so far */

@@ -2,7 +2,7 @@
  *
  *     NAME, TAG.NAME               A, AAAA, SRV
  *     all.NAME, all.TAG.NAME       the same with the standby addresses, or a CNAME if there are none
- *     _NAME._tcp, _NAME._udp       SRV
+ *     _NAME._tcp, _NAME._udp       SRV; also _NAME._TAG
  *     _PORT._tcp.NAME              SRV with the named port; also with _udp
  *
  * These names also have the instances that are not served:
@@ -12,6 +12,7 @@
  *     ID.NAME                      A, AAAA, SRV, TXT with the metadata (RFC 6763 section 6)
  *
  * rollcalld treats '_' as '-' in these names, so the zone has both spellings. The precedence is all, peers, ID, tag.
+ * Static records precede them all. A reverse zone has the PTR records of the instances instead.
  *
  * Instances are grouped by tag or named port. The groups are formed by sorting, so the output does not depend on the
  * order in which the server lists them. */
@@ -20,10 +21,13 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "cli/export/format.h"
+#include "dns/name.h"
 #include "dns/srv_weights.h"
 
+#define DEFAULT_NS    "localhost" /* a placeholder that needs no glue record */
 #define SOA_REFRESH   60
 #define SOA_RETRY     10
 #define SOA_EXPIRE    86400
@@ -133,7 +137,7 @@ static void write_all(struct format_run *f, const char *parent, struct zone_grou
     int len = snprintf(owner, sizeof(owner), LABEL_ALL ".%s", parent);
     if (g.n == 0 || !name_fits(f, (size_t)len))
         return;
-    if (!has_standby(g)) {
+    if (!has_standby(g) && !static_records_hide(&f->statics, parent)) {
         buf_printf(f->out, "%s\tIN\tCNAME\t%s\n", owner, parent);
         return;
     }
@@ -228,6 +232,21 @@ static void write_tag(struct format_run *f, const char *owner, struct zone_group
         write_all(f, owner, g);
 }
 
+/* Writes the SRV records of _SERVICE._TAG, where `owner` is TAG.SERVICE. The tag must be one label, and no protocol. */
+static void write_tag_alias(struct format_run *f, const char *owner, struct zone_group g)
+{
+    char name[OWNER_MAX], tag[OWNER_MAX];
+    const char *service = strrchr(owner, '.') + 1;
+    CSTR_COPY_N(tag, owner, (size_t)(service - owner) - 1);
+    bool is_protocol = strcmp(tag, "tcp") == 0 || strcmp(tag, "udp") == 0;
+    bool is_too_long = strlen(tag) >= DNS_LABEL_MAX || strlen(service) >= DNS_LABEL_MAX;
+    if (is_protocol || is_too_long || strchr(tag, '.') != NULL)
+        return;
+    int len = snprintf(name, sizeof(name), "_%.63s._%.63s", service, tag);
+    if (name_fits(f, (size_t)len))
+        write_srv(f, name, g);
+}
+
 /* Writes the SRV records of _PORT._tcp.peers.SERVICE, where `owner` is _PORT._tcp.SERVICE, and likewise for _udp. Omits
  * a name that is too long. */
 static void write_port_peers(struct format_run *f, const char *owner, struct zone_group g)
@@ -244,6 +263,7 @@ static const struct group_kind {
     bool is_port, is_peers;
 } group_kinds[] = {
     {write_tag, .is_port = false},
+    {write_tag_alias, .is_port = false},
     {write_srv, .is_port = true},
     {write_peers, .is_port = false, .is_peers = true},
     {write_port_peers, .is_port = true, .is_peers = true},
@@ -340,16 +360,54 @@ static void write_named(struct format_run *f, const struct catalog_service *s, c
     free(members);
 }
 
-/* Writes the A, AAAA, SRV and TXT records of ID.SERVICE, and counts the instance. */
+/* Writes the PTR record of an address of 4 or 16 bytes, if its name is in the zone. */
+static void write_ptr(struct format_run *f, const char *target, const uint8_t *address, size_t len)
+{
+    char name[FORMAT_TEXT_MAX], domain[FORMAT_TEXT_MAX];
+    char *end = name;
+    for (size_t i = len; i-- > 0;)
+        end += len == 4 ? sprintf(end, "%u.", address[i]) : sprintf(end, "%x.%x.", address[i] & 15, address[i] >> 4);
+    end = stpcpy(end, len == 4 ? "in-addr.arpa" : "ip6.arpa");
+    format_lower(f->options->domain, domain);
+    int owner_len = (int)(end - name) - (int)strlen(domain) - 1;
+    if (owner_len > 0 && name[owner_len] == '.' && strcmp(name + owner_len + 1, domain) == 0)
+        buf_printf(f->out, "%.*s\tIN\tPTR\t%s.%s\n", owner_len, name, target, f->statics.ptr_domain);
+}
+
+/* Writes the records of ID.SERVICE, or in a reverse zone those that point there, and counts the instance. */
 static void write_instance(struct format_run *f, const struct catalog_service *s, const struct catalog_instance *i)
 {
     char owner[OWNER_MAX], id[INSTANCE_ID_MAX + 1];
     const struct zone_member m = member_of(i, CATALOG_ALL_RECORDS);
     snprintf(owner, sizeof(owner), "%s%s.%s", reserved_prefix_of(i->spec->id), label_fold(i->spec->id, id), s->folded);
     f->n_instances++;
+    if (f->statics.ptr_domain != NULL) {
+        if (i->spec->has_v4 && !i->has_host)
+            write_ptr(f, owner, i->spec->v4, sizeof(i->spec->v4));
+        if (i->spec->has_v6 && !i->has_host)
+            write_ptr(f, owner, i->spec->more->v6, sizeof(i->spec->more->v6));
+        return;
+    }
     write_a_aaaa_srv(f, owner, (struct zone_group){s, &m, 1});
     if (i->ordinal == 0)
         write_txt(f, owner, i->spec);
+}
+
+/* Removes the lines from offset `start` on whose owners are hidden by static records. */
+static void drop_hidden(struct format_run *f, size_t start)
+{
+    const char *line = xbuf_cstr(f->out) + start;
+    f->out->len = start;
+    while (*line != '\0') {
+        char owner[OWNER_MAX];
+        size_t len = strcspn(line, "\n") + 1;
+        CSTR_COPY_UNTIL(owner, line, "\t");
+        if (!static_records_hide(&f->statics, owner)) {
+            memmove(f->out->data + f->out->len, line, len);
+            f->out->len += len;
+        }
+        line += len;
+    }
 }
 
 /* Writes all records of a service: its own names (in both spellings if it contains '_'), those of its tags and named
@@ -357,27 +415,35 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
 static void service(struct format_run *f, const struct catalog_service *s)
 {
     char lower[FORMAT_TEXT_MAX];
-    write_named(f, s, s->folded);
-    if (strcmp(format_lower(s->name, lower), s->folded) != 0)
-        write_named(f, s, lower);
-    for (size_t k = 0; k < ARRAY_LEN(group_kinds); k++)
-        write_groups(f, s, &group_kinds[k]);
+    size_t start = f->out->len;
+    if (f->statics.ptr_domain == NULL) {
+        write_named(f, s, s->folded);
+        if (strcmp(format_lower(s->name, lower), s->folded) != 0)
+            write_named(f, s, lower);
+        for (size_t k = 0; k < ARRAY_LEN(group_kinds); k++)
+            write_groups(f, s, &group_kinds[k]);
+    }
     for (size_t i = 0; i < s->n; i++)
         write_instance(f, s, &s->instances[i]);
+    drop_hidden(f, start);
 }
 
-/* Writes the zone's header with the SOA and NS records. Leaves spaces for the serial number, and records their offset
- * in `f` so that it can be filled in later. */
+/* Writes the zone's header with the SOA, NS and static records. Leaves spaces for the serial number, and records their
+ * offset in `f` so that it can be filled in later. */
 static void begin(struct format_run *f)
 {
     const struct format_options *o = f->options;
     buf_printf(f->out, "; Generated by rollcall export. Do not edit.\n$ORIGIN %s.\n$TTL %u\n", o->domain, o->ttl_s);
-    buf_printf(f->out, "@\tIN\tSOA\t%s. hostmaster (\n\t", o->ns);
+    buf_printf(f->out, "@\tIN\tSOA\t%s. hostmaster (\n\t", o->n_ns > 0 ? o->ns[0] : DEFAULT_NS);
     f->has_serial = true;
     f->serial_offset = f->out->len;
     buf_printf(f->out, "%*s ; serial\n\t%u %u %u %u )\n", FORMAT_SERIAL_WIDTH, "", SOA_REFRESH, SOA_RETRY, SOA_EXPIRE,
                o->ttl_s);
-    buf_printf(f->out, "@\tIN\tNS\t%s.\n", o->ns);
+    for (size_t i = 0; i < o->n_ns; i++)
+        buf_printf(f->out, "@\tIN\tNS\t%s.\n", o->ns[i]);
+    if (o->n_ns == 0)
+        buf_puts(f->out, f->statics.apex_ns.len > 0 ? buf_cstr(&f->statics.apex_ns) : "@\tIN\tNS\t" DEFAULT_NS ".\n");
+    buf_puts(f->out, buf_cstr(&f->statics.text));
 }
 
 static void end(struct format_run *f)

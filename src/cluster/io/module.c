@@ -86,6 +86,11 @@ static const char *next_node_address(void *arg, const void **cursor)
     return node.address;
 }
 
+static void set_ns_offer(struct local_node *n, const char *offer)
+{
+    cluster_set_ns_offer(n->cluster, offer);
+}
+
 static int forget(void *arg, const char *name, struct err *e)
 {
     return cluster_forget(((struct local_node *)arg)->cluster, name, e);
@@ -275,6 +280,7 @@ int cluster_module_start(struct local_node *n, const struct cluster_module_deps 
         .nodes = cluster_nodes(n->cluster),
         .commands = &n->callbacks,
         .next_node_address = next_node_address,
+        .set_ns_offer = set_ns_offer,
     };
     return 0;
 }

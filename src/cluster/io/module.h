@@ -44,6 +44,7 @@ struct cluster_module_outputs {
     const struct node_list *nodes;
     const struct command_cluster *commands;
     const char *(*next_node_address)(void *node, const void **cursor); /* See struct probes_module_deps. */
+    void (*set_ns_offer)(struct local_node *n, const char *offer);     /* See cluster_set_ns_offer. */
 };
 
 extern const struct module cluster_module;

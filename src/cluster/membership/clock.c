@@ -77,16 +77,12 @@ bool clock_begin(struct membership *m)
     bool has_changed = llabs(skew_ms - ctx->skew_ms) >= TOLERANCE_MS / 2; /* Not for every bit of jitter. */
     if (has_changed) {
         ctx->skew_ms = skew_ms;
-        m->has_new_skew = true;
+        m->is_key_outdated = true;
         context_log(ctx, LOG_LEVEL_WARN, "clock_changed", m->self->name,
                     skew_ms != 0 ? "this host's clock differs from that of its peers, which the node now uses"
                                  : "the node uses this host's clock again");
     }
     ctx->wall_us -= (uint64_t)ctx->skew_ms * 1000;
     ctx->wall_ms = ctx->wall_us / 1000;
-    if (m->has_new_skew && session_fence(m) != 0) {
-        session_advance_fence(m, session_fence(m)); /* Writes the node key, which announces the skew. */
-        m->has_new_skew = false;
-    }
     return has_changed;
 }

@@ -72,8 +72,9 @@ typedef int membership_reached_fn(void *arg, const struct node *n);
 
 /* Borrows `ctx`. Returns NULL if out of memory. */
 struct membership *membership_new(struct cluster_context *ctx, membership_reached_fn *on_reached, void *arg);
-void membership_free(struct membership *m);            /* Accepts NULL. */
-void membership_cancel_backoffs(struct membership *m); /* For use when etcd has recovered. */
+void membership_free(struct membership *m);                            /* Accepts NULL. */
+void membership_cancel_backoffs(struct membership *m);                 /* For use when etcd has recovered. */
+void membership_set_ns_offer(struct membership *m, const char *offer); /* See cluster_set_ns_offer. */
 
 /* ── nodes ── */
 
@@ -81,7 +82,7 @@ struct node *membership_self(const struct membership *m);
 const struct list *membership_nodes(const struct membership *m);      /* All nodes ever seen, starting with this one. */
 struct node *node_find(const struct membership *m, const char *name); /* Returns NULL if there is none. */
 struct node *node_find_or_add(struct membership *m, const char *name); /* Returns NULL if out of memory. */
-uint64_t membership_process_count(const struct membership *m);         /* Grows whenever a node gets a new token. */
+uint64_t membership_process_count(const struct membership *m);         /* Grows with each new token or ns_offer. */
 /* Returns the node that the registry knows as `owner`, where NULL stands for this node. */
 const struct node *node_of_owner(const struct membership *m, const struct owner *owner);
 
@@ -97,8 +98,8 @@ int node_set_digest(struct node *n, const char *value, size_t len) MUST_CHECK;
 
 /* Applies an event for the node's key. An invalid value counts as a delete. Returns 0 or ERR_NOMEM. */
 int node_event(struct node *n, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
-/* Treats the node as having a key with this address and token, until its next event. Returns 0 or ERR_NOMEM. */
-int node_assume_key(struct node *n, const char *address, const char *token) MUST_CHECK;
+/* Treats the node as having a key with these values, until its next event. Returns 0 or ERR_NOMEM. */
+int node_assume_key(struct node *n, const char *address, const char *token, const char *ns_offer) MUST_CHECK;
 bool node_key_is_valid(const struct etcd_kv *kv);
 /* These count the instances that the node owns. */
 void node_gain_instance(struct node *n);

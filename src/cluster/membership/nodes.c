@@ -21,6 +21,7 @@ static const struct record_field rows[] = {
     {"feature_level", offsetof(struct node_value, feature_level), true},
     {"clock_ahead_s", offsetof(struct node_value, clock_ahead_s), true},
     {"clock_behind_s", offsetof(struct node_value, clock_behind_s), true},
+    {"ns_offer", offsetof(struct node_value, ns_offer), false},
 };
 #define N_ROWS ARRAY_LEN(rows)
 
@@ -73,6 +74,14 @@ void membership_cancel_backoffs(struct membership *m)
 {
     retry_reset(&m->session.retry);
     retry_reset(&m->leader.retry);
+}
+
+void membership_set_ns_offer(struct membership *m, const char *offer)
+{
+    if (strcmp(m->ns_offer, offer) == 0)
+        return;
+    CSTR_COPY(m->ns_offer, offer);
+    m->is_key_outdated = true;
 }
 
 /* ── the table ── */
@@ -198,6 +207,7 @@ void node_format_own_key(const struct membership *m, struct buf *out)
     int64_t skew_s = m->ctx->skew_ms / 1000;
     const struct node_value value = {.address = m->ctx->options.address,
                                      .token = m->session.token,
+                                     .ns_offer = m->ns_offer[0] != '\0' ? m->ns_offer : NULL,
                                      .incarnation = m->session.status.incarnation,
                                      .staleness_ms = m->timing.announced_ms,
                                      .feature_level = FEATURE_LEVEL_OWN,
@@ -238,6 +248,15 @@ static void node_left(struct node *n)
     n->grace_from_ms = ctx->now_ms;
 }
 
+static void set_ns_offer(struct node *n, const char *offer)
+{
+    if (strcmp(n->owner.ns_offer, offer) == 0)
+        return;
+    CSTR_COPY(n->owner.ns_offer, offer);
+    n->membership->is_list_dirty = true;
+    n->membership->n_processes++;
+}
+
 int node_set_key(struct node *n, const struct node_value *value, int64_t revision)
 {
     char *address = strdup(value->address);
@@ -261,12 +280,13 @@ int node_set_key(struct node *n, const struct node_value *value, int64_t revisio
     n->clock_skew_s = (int64_t)(uint32_t)value->clock_ahead_s - (uint32_t)value->clock_behind_s;
     n->is_forgotten = mark_applies(n);
     node_set_host(n, address);
+    set_ns_offer(n, value->ns_offer != NULL ? value->ns_offer : "");
     return 0;
 }
 
-int node_assume_key(struct node *n, const char *address, const char *token)
+int node_assume_key(struct node *n, const char *address, const char *token, const char *ns_offer)
 {
-    const struct node_value value = {.address = address, .token = token};
+    const struct node_value value = {.address = address, .token = token, .ns_offer = ns_offer};
     return node_set_key(n, &value, 1); /* etcd's lowest revision. */
 }
 

@@ -12,6 +12,7 @@
 /* The value of the key nodes/NODE. */
 struct node_value {
     const char *address, *token;
+    const char *ns_offer; /* May be NULL. */
     uint64_t incarnation;
     uint64_t staleness_ms; /* See timing_announcement. */
     uint64_t feature_level;
@@ -97,7 +98,8 @@ struct membership {
     bool is_list_dirty;    /* The version or revision of node_list must be raised. */
     bool is_level_current; /* node_list.feature_level reflects the copies. */
     bool has_older_node;   /* The log has named a node with a lower feature level. */
-    bool has_new_skew;     /* The node key does not announce ctx->skew_ms yet. */
+    bool is_key_outdated;  /* The node key does not announce ctx->skew_ms or ns_offer yet. */
+    char ns_offer[NS_OFFER_MAX];
 
     struct etcd_session session;
     struct timing timing;

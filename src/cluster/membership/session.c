@@ -292,6 +292,7 @@ static void write_node_key(struct membership *m)
     char key[KEY_MAX], copy[KEY_MAX];
     struct buf value = {0};
     m->timing.announced_ms = timing_announcement(m);
+    m->is_key_outdated = false;
     node_format_own_key(m, &value);
     size_t copy_len = context_key(m->ctx, KEY_HOLDERS, m->self->name, copy);
     const struct etcd_compare compares[] = {session_compare(m, s->key_revision, key),
@@ -402,6 +403,8 @@ void session_begin(struct membership *m, uint64_t replica_age_ms)
         s->status.incarnation = new_incarnation(m, m->ctx->own_wall_ms);
     timing_begin(m, replica_age_ms);
     follow_timing(m);
+    if (m->is_key_outdated && session_fence(m) != 0)
+        session_advance_fence(m, session_fence(m));
     renew_if_due(m);
     if (s->has_key || s->is_pending)
         return;

@@ -135,14 +135,15 @@ int cluster_store_preload(struct cluster_store *s, const struct store_record *sa
 }
 
 /* The initial load ends the assumed session of every key owner whose key it does not find. */
-int cluster_store_preload_node(struct cluster_store *s, const char *name, const char *address, const char *token)
+int cluster_store_preload_node(struct cluster_store *s, const char *name, const char *address, const char *token,
+                               const char *ns_offer)
 {
     if (!node_name_is_valid(name))
         return ERR_FORMAT;
     struct key_owner *owner = key_owner_find_or_add(s, name);
     if (owner == NULL)
         return ERR_NOMEM;
-    return node_assume_key(owner->node, address, token);
+    return node_assume_key(owner->node, address, token, ns_offer);
 }
 
 /* ── store interface ── */

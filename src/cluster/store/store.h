@@ -60,8 +60,8 @@ bool cluster_store_has_preloaded(const struct cluster_store *s); /* A local snap
 int cluster_store_preload(struct cluster_store *s, const struct store_record *saved,
                           uint64_t snapshot_revision) MUST_CHECK;
 /* The same for a node and its key. */
-int cluster_store_preload_node(struct cluster_store *s, const char *name, const char *address,
-                               const char *token) MUST_CHECK;
+int cluster_store_preload_node(struct cluster_store *s, const char *name, const char *address, const char *token,
+                               const char *ns_offer) MUST_CHECK;
 
 /* ── public revisions ── */
 

@@ -51,6 +51,11 @@ struct effect *change_add_local(struct registry *r, struct effects *out, struct 
     return at;
 }
 
+void registry_count_quiet_change(struct registry *r)
+{
+    r->counts.quiet_changes++;
+}
+
 struct effect *service_changed(struct registry *r, struct service_entry *s, enum change_kind kind, struct effects *out)
 {
     struct effect *at = effects_add(out, EFFECT_CHANGE);

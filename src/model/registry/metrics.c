@@ -88,7 +88,7 @@ static const struct metric rows[] = {
     {"services_protected", "rollcall_services_protected",
      "Services in protection mode, which serves unhealthy instances.", AT(counts.protections)},
     {"protections_total", NULL, "Times a service entered protection mode.", AT(counts.protections_started)},
-    {"quiet_changes_total", NULL, "Changes of options, protection mode and resolved addresses, which WATCH omits.",
+    {"quiet_changes_total", NULL, "Changes that WATCH omits: options, zones, protection mode, resolved addresses.",
      AT(counts.quiet_changes)},
     {"token<n>", "rollcall_token_stored_bytes",
      "Estimated memory of a token's instances, and in INFO its quotas and refusals.", .emit = emit_usage},

@@ -310,6 +310,7 @@ struct registry_counts {
     uint64_t protections, protections_started; /* Services now in protection mode, and activations since startup. */
     uint64_t quiet_changes;                    /* Changes that can alter DNS responses, but have no revision. */
 };
+void registry_count_quiet_change(struct registry *r); /* For a change of the static names. */
 void registry_counts(const struct registry *r, struct registry_counts *out);
 
 extern const struct metric_table registry_metrics; /* Pass a struct registry as the values to metrics_emit. */

@@ -45,12 +45,15 @@ enum store_op_kind {
     STORE_SYNC,  /* Completes once all earlier commits of every node have been delivered here. */
 };
 
+#define NS_OFFER_MAX 160 /* A digit and three IP addresses. */
+
 /* A cluster node, which can own leases. The store owns this struct, which lives as long as the registry. */
 struct owner {
     const char *name;
     uint64_t n_instances;           /* Number of instances that the node owns; maintained by the registry. */
     const struct owner *next;       /* In struct node_list. */
     char host[IP_ADDRESS_TEXT_MAX]; /* Its last known IP address, or "". */
+    char ns_offer[NS_OFFER_MAX];    /* Its addresses as a name server (daemon/ns_address.h), or "" for 1.0. */
     uint64_t unreachable_ms;        /* For how long its host has neither accepted nor refused connections, or 0. */
     bool is_live;                   /* It has an etcd session. */
     bool is_down;                   /* It has no session, and no peer has reached it for the grace period. */

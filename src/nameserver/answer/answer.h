@@ -56,7 +56,7 @@ struct answer_item {
     size_t forward_len;
     bool is_ra; /* Output with forward_len: set RA in the response to the forwarded query. */
     /* Output with forward_len; initialise to false. Local data has a response, but it ends in an external CNAME target
-     * or a referral, or it is for a reverse name that an upstream may know. The query is reduced. */
+     * or a referral, or an upstream may know better: a reverse name, or DS at an apex. The query is reduced. */
     bool is_partial;
     /* Output with forward_len; initialise to NULL. Set if the name is local and remote clusters are to be queried for
      * it. Points to `failover_list`. */

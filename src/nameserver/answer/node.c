@@ -46,7 +46,8 @@ static void put_any(struct response *resp, uint16_t owner)
 
 /* Responds for a node that has neither the queried type nor a CNAME: normally NODATA, but NXDOMAIN if on_empty asks for
  * it, HINFO for an ANY query, and SERVFAIL if the template could not be built. `tmpl` is NULL for an empty
- * non-terminal. A reverse name out of zone is also handed to the forwarder if the client may recurse. */
+ * non-terminal. If the client may recurse, the forwarder takes over for a reverse name out of zone, and for the DS
+ * records of an apex, which belong to the parent zone (RFC 4035 section 3.1.4.1). */
 __attribute__((noinline)) static void put_no_match(struct response *resp, const struct response_template *tmpl,
                                                    size_t name_at)
 {
@@ -67,6 +68,8 @@ __attribute__((noinline)) static void put_no_match(struct response *resp, const 
         response_put_negative(resp, &resp->snapshot->reverse, name_at);
         return;
     }
+    if (resp->q->type == DNS_DS && d->has_parent && resp->q->name_len == d->apex.len && name_at == DNS_HEADER_LEN)
+        response_forward_partial(resp);
     if (tmpl != NULL && tmpl->is_nxdomain)
         resp->rcode = DNS_NXDOMAIN;
     put_denial(resp, d, name_at);

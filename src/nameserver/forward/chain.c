@@ -11,6 +11,15 @@ static bool is_local(const struct forward *f, const struct dns_name *name)
     return forward_locate(f, name->wire, name->len) == PLACE_LOCAL || forward_is_in_own_subdomain(f, name);
 }
 
+bool forward_is_apex_ds(const struct forward *f, const struct forward_query *q)
+{
+    if (forward_query_type(q) != DNS_DS || forward_locate_query(f, q) != PLACE_LOCAL)
+        return false;
+    const uint8_t *name = forward_query_name(q);
+    size_t parent_at = 1U + name[0];
+    return name[0] != 0 && forward_locate(f, name + parent_at, forward_query_name_len(q) - parent_at) != PLACE_LOCAL;
+}
+
 /* Returns true if `name` is in the subdomain of a cluster or a live domain, to which `route` does not lead. */
 static bool is_in_other_cluster(const struct forward *f, const struct forward_route *route, const struct dns_name *name)
 {
@@ -143,7 +152,17 @@ void forward_protect_ancestor(const struct forward *f, const struct forward_quer
 struct upstream_source {
     const struct forward *f;
     const struct forward_route *route;
+    const struct forward_query *query;
 };
+
+/* Returns true if the latest record is one that a parent zone has for a local apex, and the query asks for those. */
+static bool is_from_parent(const struct upstream_source *source, const struct dns_records *r)
+{
+    if (r->type != DNS_DS && r->type != DNS_NSEC && r->type != DNS_RRSIG)
+        return false;
+    const struct dns_name name = forward_query_copy_name(source->query);
+    return dns_name_is_equal(&r->owner, &name) && forward_is_apex_ds(source->f, source->query);
+}
 
 /* Returns true if the upstream_source `arg` may not send the latest record. A DNAME also speaks for the names below its
  * owner. Clients do without it, because the CNAME that it implies follows (RFC 6672 section 3.1). */
@@ -152,7 +171,7 @@ static bool is_untrusted(const void *arg, const struct dns_records *r)
     const struct upstream_source *source = arg;
     if (r->type == DNS_DNAME && forward_locate(source->f, r->owner.wire, r->owner.len) == PLACE_ANCESTOR)
         return true;
-    return !is_trusted_for(source->f, source->route, NULL, &r->owner);
+    return !is_trusted_for(source->f, source->route, NULL, &r->owner) && !is_from_parent(source, r);
 }
 
 /* Returns true if all records of the response can be read, and the source may send them. */
@@ -168,7 +187,7 @@ static bool is_all_trusted(const struct upstream_source *source, const uint8_t *
 
 uint8_t *forward_filter_local(struct forward *f, const struct forward_inflight *inflight, uint8_t *packet, size_t *len)
 {
-    const struct upstream_source source = {.f = f, .route = inflight->route};
+    const struct upstream_source source = {.f = f, .route = inflight->route, .query = &inflight->query};
     if (is_all_trusted(&source, packet, *len, inflight->query.end))
         return packet;
     const struct forward_renaming filter = {.is_unwanted = is_untrusted,

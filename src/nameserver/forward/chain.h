@@ -26,5 +26,7 @@ void forward_protect_ancestor(const struct forward *f, const struct forward_quer
  * f->scratch if it has removed any, and updates `*len`. That becomes 0 if a record cannot be read, because a client
  * might read it differently. `packet` may be f->scratch. Overwrites f->copy. */
 uint8_t *forward_filter_local(struct forward *f, const struct forward_inflight *inflight, uint8_t *packet, size_t *len);
+/* Returns true if the query asks for the DS records at the apex of a local domain. */
+bool forward_is_apex_ds(const struct forward *f, const struct forward_query *q);
 
 #endif

@@ -12,8 +12,8 @@
  *                                                                      └──────────────────┘
  *
  * In the NAME states, CNAMEs are appended to the client's response, and any response that is neither a CNAME nor a
- * referral ends the chase. In the SERVER states, responses only supply addresses. A chase for a reverse name can have a
- * fallback: if it finds no data, it begins again and uses only local data.
+ * referral ends the chase. In the SERVER states, responses only supply addresses. A chase for a reverse name, or for DS
+ * at a local apex, can have a fallback: if it finds no data, it begins again and uses only local data.
  *
  * Remote steps are ordinary forwarded queries, so they are cached and coalesced. The assembled response is never
  * cached, so local records are current and selected for this client. A loop, a failed step or the timeout ends the
@@ -90,6 +90,8 @@ void forward_chase_begin(struct forward *f, struct forward_waiter *w, enum forwa
     uint32_t timeout_ms = f->options.timeout_ms;
     if (fallback == FALLBACK_AVAILABLE)
         timeout_ms = OPTIONAL_MS;
+    if (fallback == FALLBACK_PATIENT)
+        timeout_ms /= 2;
     chase->deadline_ms = w->started_ms + timeout_ms;
     wheel_entry_init(&chase->timer);
     rewind_chase(chase, w, fallback);
@@ -214,14 +216,24 @@ static void read_result(const struct forward *f, const struct forward_chase *cha
             forward_referral_read(&result->referral, &result->chain.end, result->packet, result->len, chase->step.end);
 }
 
-/* Returns true if the chase should begin again with local data only: it has that option, and the step has failed, or
- * has found no records in a response that is not truncated. */
-static bool needs_fallback(const struct forward_chase *chase, const struct step_result *result)
+/* Returns true if the current step asks an upstream for the DS records of a local domain. */
+static bool asks_parent(const struct forward *f, const struct forward_chase *chase)
 {
-    if (chase->fallback != FALLBACK_AVAILABLE)
+    return chase->fallback != FALLBACK_NONE && forward_is_apex_ds(f, &chase->step);
+}
+
+/* Returns true if the chase should begin again with local data only: it has that option, and the step has failed, or
+ * has found no records in a response that is not truncated. A parent zone's NODATA is kept, because it proves that the
+ * domain is unsigned. Its NXDOMAIN would deny the whole domain (RFC 8020). */
+static bool needs_fallback(const struct forward *f, const struct forward_chase *chase, const struct step_result *result)
+{
+    if (chase->fallback == FALLBACK_NONE || chase->fallback == FALLBACK_ACTIVE)
         return false;
     if (result->has_failed)
         return true;
+    bool is_nodata = dns_rcode(result->packet) == DNS_NOERROR && dns_authority_count(result->packet) > 0;
+    if (is_nodata && asks_parent(f, chase))
+        return false;
     return !result->chain.has_data && !forward_is_truncated(result->packet);
 }
 
@@ -248,7 +260,7 @@ static size_t consume_response(struct forward *f, struct forward_waiter *w, cons
         finish_server(chase, w, &result);
         return 0;
     }
-    if (needs_fallback(chase, &result)) {
+    if (needs_fallback(f, chase, &result)) {
         chase->deadline_ms += f->options.timeout_ms;
         rewind_chase(chase, w, FALLBACK_ACTIVE);
         return 0;
@@ -372,7 +384,9 @@ static size_t run_step(struct forward *f, struct forward_waiter *w, const struct
         *route = forward_zone_route(f, &chase->zone);
     else if (forward_is_in_own_subdomain(f, &name))
         return run_own_subdomain_step(f, w);
-    else if (chase->fallback == FALLBACK_ACTIVE || forward_locate_query(f, &chase->step) == PLACE_LOCAL)
+    else if (chase->fallback == FALLBACK_ACTIVE)
+        return run_local_step(f, w, now_ms);
+    else if (forward_locate_query(f, &chase->step) == PLACE_LOCAL && !asks_parent(f, chase))
         return run_local_step(f, w, now_ms);
     else
         *route = forward_route_of(f, &chase->step);

@@ -74,10 +74,11 @@ struct forward_referral {
     struct dns_name names[FORWARD_GLUELESS]; /* Name servers whose addresses are unknown. */
 };
 
-/* For a reverse name, local data can replace an upstream's negative, failed or late response. */
+/* For a reverse name and for DS at a local apex, local data can replace an upstream's failed or late response. */
 enum forward_fallback {
     FALLBACK_NONE,
     FALLBACK_AVAILABLE, /* The upstream is queried first, and has little time. */
+    FALLBACK_PATIENT,   /* The same, but it has half of the timeout. */
     FALLBACK_ACTIVE,    /* Only local data is queried. */
 };
 

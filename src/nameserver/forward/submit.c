@@ -245,6 +245,14 @@ static enum forward_fallback fallback_of(const struct forward *f, const struct s
     return FALLBACK_NONE;
 }
 
+/* Decides how long the DS query for a local apex waits. An upstream that sends it back must not wait for itself. */
+static enum forward_fallback parent_fallback_of(const struct forward *f, const struct submission *s)
+{
+    if (is_from_upstream(f, &s->req->address) && forward_inflight_find(f, &s->query) != NULL)
+        return FALLBACK_AVAILABLE;
+    return FALLBACK_PATIENT;
+}
+
 __attribute__((noinline)) static bool is_for_own_subdomain(const struct forward *f, const struct forward_query *q)
 {
     const struct dns_name name = forward_query_copy_name(q);
@@ -252,7 +260,7 @@ __attribute__((noinline)) static bool is_for_own_subdomain(const struct forward 
 }
 
 /* Returns true if the response must combine local data with other sources, so that the cache alone cannot supply it:
- * the local response is incomplete or must be renamed, or local data is the fallback for a reverse name. */
+ * the local response is incomplete or must be renamed, or local data is the fallback. */
 static bool begins_as_chase(const struct submission *s)
 {
     return s->req->is_partial || s->fallback != FALLBACK_NONE || s->is_own_subdomain;
@@ -365,7 +373,9 @@ size_t forward_submit(struct forward *f, const struct forward_request *req, uint
     uint8_t question[DNS_HEADER_LEN + DNS_NAME_MAX]; /* An immediate response overwrites the original. */
     memcpy(question, req->packet, DNS_HEADER_LEN + (size_t)s.q.name_len);
     s.fallback = FALLBACK_NONE;
-    if (reverse_is_arpa(s.q.exact, s.q.name_len))
+    if (req->is_partial && forward_is_apex_ds(f, &s.query))
+        s.fallback = parent_fallback_of(f, &s);
+    else if (reverse_is_arpa(s.q.exact, s.q.name_len))
         s.fallback = fallback_of(f, &s);
     s.is_own_subdomain = f->has_clusters && is_for_own_subdomain(f, &s.query);
 

@@ -20,7 +20,8 @@ libpublish_a_SOURCES = \
 	src/nameserver/publish/serial.c \
 	src/nameserver/publish/service.c \
 	src/nameserver/publish/spillover.c \
-	src/nameserver/publish/static.c
+	src/nameserver/publish/static.c \
+	src/nameserver/publish/static_text.c
 
 noinst_LIBRARIES += libpublish_io.a
 libpublish_io_a_SOURCES = \

@@ -18,6 +18,16 @@ static void set_options(struct snapshot *snap, const struct answer_options *opti
     atomic_store_explicit(&snap->has_chaos, options->has_chaos, memory_order_relaxed);
 }
 
+/* Returns true below the top-level domains that the root zone denies, which would deny the domain too. */
+static bool has_private_tld(const struct dns_name *name)
+{
+    const uint8_t *label = name->wire;
+    while (*label != 0 && label[1 + *label] != 0)
+        label += 1 + *label;
+    const char *tld = (const char *)label;
+    return strcmp(tld, "\5local") == 0 || strcmp(tld, "\10internal") == 0 || strcmp(tld, "\6consul") == 0;
+}
+
 /* Adds the options and the static names to an empty snapshot. */
 static int fill_snapshot(struct publisher *p, const struct publish_options *o, struct snapshot *snap)
 {
@@ -31,6 +41,7 @@ static int fill_snapshot(struct publisher *p, const struct publish_options *o, s
         struct snapshot_domain *d = &snap->domains[i];
         d->apex = o->domains[i].apex;
         d->is_reverse = reverse_is_arpa(d->apex.wire, d->apex.len);
+        d->has_parent = !has_private_tld(&d->apex);
         d->failover = (struct failover_list){.ttl_s = o->ttl_s, .apex_len = d->apex.len};
         memcpy(d->failover.clusters, o->failover, sizeof(o->failover));
         dns_name_text(d->apex.wire, d->text);
@@ -234,6 +245,8 @@ int publish_configure(struct publisher *p, const struct publish_options *o, uint
     bool is_replaced;
     int rc = update_snapshot(p, o, &is_replaced);
     if (rc == 0) {
+        for (size_t d = 0; d < o->n_domains; d++)
+            p->zones[d] = o->domains[d].zone;
         if (p->now_ms == 0) /* There has been no flush yet. */
             p->now_ms = now_ms;
         if (pub_flush_names(p) != 0)

@@ -6,8 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-/* Builds NAME.node.DOMAIN, or NAME.DOMAIN in a domain such as node.consul. Returns false if the name is invalid. */
-static bool name_of(const struct owner *node, const struct dns_name *apex, struct dns_name *out)
+bool pub_node_name(const struct owner *node, const struct dns_name *apex, struct dns_name *out)
 {
     char text[NODE_NAME_MAX + sizeof(".node")];
     bool is_node_domain = apex->len > 5 && memcmp(apex->wire, "\4node", 5) == 0;
@@ -77,7 +76,7 @@ static int build_name(struct publisher *p, struct snapshot *snap, const struct s
     if (d->is_reverse)
         return 0;
     struct dns_name name;
-    if (!name_of(node, &d->apex, &name))
+    if (!pub_node_name(node, &d->apex, &name))
         return 0;
     if (snapshot_domain_of(snap, name.wire, name.len) != d)
         return 0;

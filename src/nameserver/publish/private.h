@@ -68,6 +68,7 @@ struct publisher {
     uint64_t key;
     const struct node_list *nodes; /* From publish_nodes, like own_addresses; NULL on a standalone server. */
     const struct buf *own_addresses;
+    const struct zone *zones[CONFIG_LIST_MAX]; /* From publish_domain.zone, by the number of the domain. */
     struct map names;
     struct list dirty;
     struct list background;       /* Names that only a reload has outdated. Each flush publishes some of them. */
@@ -254,5 +255,7 @@ static inline uint32_t publish_ttl_floor_s(const struct publish_options *o)
 
 /* publish.c: publishes the dirty names. Returns 0 or ERR_NOMEM. */
 int pub_flush_names(struct publisher *p) MUST_CHECK;
+/* Builds NAME.node.DOMAIN, or NAME.DOMAIN in a domain such as node.consul. Returns false if the name is invalid. */
+bool pub_node_name(const struct owner *node, const struct dns_name *apex, struct dns_name *out);
 
 #endif

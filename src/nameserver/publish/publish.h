@@ -179,6 +179,13 @@ bool publish_strip_own_subdomain(const struct publisher *p, struct dns_name *nam
 bool publish_is_service_name(const struct publisher *p, const char *host, const char *service);
 /* Returns the apex of the i-th local domain, or NULL if `i` is out of range. */
 const struct dns_name *publish_domain_at(const struct publisher *p, size_t i);
+/* Appends one page of a domain's static records as lines "OWNER TTL IN TYPE RDATA", with tabs between these. `*cursor`
+ * is 0 for the first page and after the last, and is valid while publish_zone_version stays the same. Returns 0, or
+ * ERR_NOTFOUND if the lower-case `apex` is not a local domain. */
+int publish_static_text(const struct publisher *p, const struct dns_name *apex, size_t *cursor,
+                        struct buf *out) MUST_CHECK;
+/* Returns the domain that the PTR records of instances point to, or NULL. */
+const char *publish_ptr_domain(const struct publisher *p);
 
 extern const struct metric_table publish_metrics, region_metrics;
 /* Reports the publishing and region metrics. `mono_ms` is the current monotonic time. */

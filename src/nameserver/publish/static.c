@@ -193,7 +193,10 @@ static int publish_ns_name(struct builder *b)
     template_source_reset(&b->p->source);
     add_addresses(b, DNS_A, o->ns_v4, o->n_ns_v4, sizeof(o->ns_v4[0]));
     add_addresses(b, DNS_AAAA, o->ns_v6, o->n_ns_v6, sizeof(o->ns_v6[0]));
-    return publish_name(b, &b->ns);
+    int rc = publish_name(b, &b->ns);
+    if (rc == 0)
+        snapshot_get(b->p->db, b->snap, &b->ns, 0)->is_name_server = true;
+    return rc;
 }
 
 /* ── domains ── */

@@ -135,7 +135,11 @@ static const struct option dns_options[] = {
              "targets and delegations."},
     {"dns", "ns_address", &option_addresses, .value = "", .sample = "192.0.2.53, 2001:db8::53",
      .help = "Addresses returned for ns.DOMAIN, the name server of each domain, unless the zone file defines that "
-             "name. If empty, the DNS listen addresses are used, excluding wildcard addresses."},
+             "name. If empty, a standalone server returns its own addresses, and every node of a cluster those of the "
+             "same five live nodes at most. Only listeners of the best kind count: port 53 precedes other ports, then "
+             "come link-local addresses, container bridges and addresses that the host lacks, and loopback is last. A "
+             "wildcard listener stands for the node's address, or else the host's default address. Set this option on "
+             "all nodes if resolvers reach them through NAT or can reach only some."},
     {"dns", "ttl", &option_seconds, AT(dns.policy.ttl_s), .value = "1s", .min = SECOND, .max = DAY,
      .sharing = OPTION_SHARED,
      .help = "TTL of the DNS records of services. A cache can return a failed instance for this long. "

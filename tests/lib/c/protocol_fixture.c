@@ -67,6 +67,16 @@ const struct dns_name *publish_domain_at(const struct publisher *p, size_t i)
     return NULL;
 }
 
+int publish_static_text(const struct publisher *p, const struct dns_name *apex, size_t *cursor, struct buf *out)
+{
+    return ERR_NOTFOUND;
+}
+
+const char *publish_ptr_domain(const struct publisher *p)
+{
+    return NULL;
+}
+
 int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out)
 {
     *out = (struct publish_lookup){.label = ""};

@@ -1,10 +1,15 @@
 """The exports contain what DNS serves, because the server alone decides what a name contains."""
 
 import collections
+import os
+import pathlib
 import random
 import signal
 
+import dns.reversename
 import dns.zone
+import pytest
+import redis
 
 from cli_process import CliProcess
 from http_client import register as register_with_consul
@@ -120,6 +125,104 @@ def test_watch_follows_what_other_instances_and_options_change(server):
         assert p.terminate() == 0
 
 
+# ── static records ──
+
+STATIC = r"""$TTL 60
+@ SOA ns admin 1 1h 1h 1w 5
+@ TXT "apex"
+WWW 300 CNAME web
+*.apps CNAME web
+mail MX 10 smtp.example.org.
+_sip._udp SRV 1 2 5060 web
+odd\.\032name TXT "a \"b\" \\ \200;" ""
+six AAAA 2001:db8::6
+caa CAA 0 issue "ca.example"
+empty TYPE65280 \# 0
+blue.web CNAME six
+_web._udp TXT "taken"
+lab NS ns.lab
+ns.lab A 192.0.2.53
+_gone DNAME example.org.
+"""
+
+
+def test_static_records_are_exported_and_hide_registered_names(server):
+    many = "".join(f"host{n} A 10.1.{n // 256}.{n % 256}\n" for n in range(1800))  # two pages
+    s = server(files={"zone": ""}, options={"dns.zone_file": "{directory}/zone"})
+    register(s, "web", "a", "10.0.0.1", "TAG", "blue", "TAG", "gone")
+    s.write("zone", STATIC + many)
+    s.signal(signal.SIGHUP)
+    wait_until(lambda: s.query_records(f"host0.{DOMAIN}"))
+    text = export(s, "zone")
+    zone = parse_zone(text)
+    for name, rdataset in parse_zone(STATIC + many + "@ NS localhost.\n").iterate_rdatasets():
+        if rdataset.rdtype not in (dns.rdatatype.SOA, dns.rdatatype.NS) or name != zone.origin:
+            exported = zone.get_rdataset(name, rdataset.rdtype)
+            assert (exported, exported.ttl) == (rdataset, rdataset.ttl), name
+    for name, kind in ("_web._udp", "SRV"), ("_web._blue", "SRV"), ("all.blue.web", "A"), ("ns", "A"):
+        assert zone_records(zone, name, kind) == dns_records(s, name, kind), name
+    assert "_web._gone" not in text and "host0" not in export(s, "zone", "web")
+
+
+def test_cursor_ends_with_a_change_of_the_zone(server):
+    many = "".join(f"host{n} A 10.1.0.1\n" for n in range(2500))
+    s = server(files={"zone": many}, options={"dns.zone_file": "{directory}/zone"})
+    cursor = s.call("ZONE", DOMAIN)[3]
+    assert cursor != 0 and s.call("ZONE", DOMAIN, cursor)[3] == 0
+    s.write("zone", "first A 10.1.0.1\n" + many)
+    s.signal(signal.SIGHUP)
+    wait_until(lambda: s.query_records(f"first.{DOMAIN}"))
+    with pytest.raises(redis.ResponseError, match="UNAVAILABLE the zone has changed"):
+        s.call("ZONE", DOMAIN, cursor)
+
+
+def test_name_servers_come_from_the_command_line_or_the_zone_file(server):
+    s = server(files={"zone": "@ NS a.example.org.\n"}, options={"dns.zone_file": "{directory}/zone"})
+    for args, expected in ((), {"a.example.org."}), (("--ns", "b.test", "--ns", "c.test"), {"b.test.", "c.test."}):
+        assert {r.to_text() for r in parse_zone(export(s, "zone", *args)).get_rdataset(f"{DOMAIN}.", "NS")} == expected
+
+
+def test_reverse_zone_has_the_instances(server):
+    reverse = {"10.0.0.1": "0.10.in-addr.arpa", "2001:db8::1": "8.b.d.0.1.0.0.2.ip6.arpa"}
+    s = server(files={"zone": "2.0 PTR static.example.org.\n"},
+               options={"dns.domain": ",".join([DOMAIN, *reverse.values()]), "dns.zone_file": ",{directory}/zone,"})
+    for one, address in ("a", "10.0.0.1,2001:db8::1"), ("all", "10.0.0.1"), ("b", "10.0.0.2"), ("c", "110.0.0.3"):
+        register(s, "web", one, address)
+    register(s, "alias", "a", f"a.web.{DOMAIN}")
+    for address, domain in *reverse.items(), ("10.0.0.2", reverse["10.0.0.1"]):
+        name = dns.reversename.from_address(address)
+        text = export(s, "zone", "--domain", domain)
+        exported = dns.zone.from_text(text, origin=domain, relativize=False).get_rdataset(name, "PTR")
+        assert {r.to_text() for r in exported} == set(s.query_records(name.to_text(), "PTR")) and "c.web" not in text
+
+
+def test_export_without_static_records_warns(server):
+    s = server()
+    primary_and_standby(s)
+    done = s.cli("export", "--format", "zone", "--domain", "other.test")
+    assert "10.0.0.1" in done.stdout and 'static records: BADARG this server has no domain "other.test"' in done.stderr
+
+
+def test_server_of_the_old_release_is_exported_with_a_warning(server, old_release):
+    s = server(programs=old_release)
+    s.client = os.environ["ROLLCALL"]
+    primary_and_standby(s)
+    done = s.cli("export", "--format", "zone")
+    assert "10.0.0.1" in done.stdout and "lacks the server's static records" in done.stderr
+
+
+def test_watch_follows_the_nodes(cluster):
+    c = cluster(nodes=1)
+    primary_and_standby(c[0])
+    path = pathlib.Path(c[0].path("exported"))
+    with CliProcess(c[0], "export", "--watch", "--interval", "50ms", "--timeout", "500ms", "-f", "zone",
+                    "-o", path) as p:
+        p.wait_line("wrote")
+        c.add("late")
+        wait_until(lambda: zone_records(parse_zone(path.read_text()), "late.node", "A") == {"127.0.0.1"})
+        assert p.terminate() == 0
+
+
 # ── random registries ──
 
 def random_section(service):
@@ -159,7 +262,7 @@ def names_of(service, ids):
     labels = [f"{tag}." for tag in TAGS] + [f"{prefix}.{tag}." for tag in TAGS if tag not in ids
                                             for prefix in ("all", "peers")]
     labels += ["", "peers.", "_admin._tcp.", "_admin._tcp.peers.", *(f"{one}." for one in ids)]
-    return [f"_{service}._tcp", *(label + service for label in labels)]
+    return [*(f"_{service}._{tag}" for tag in ("tcp", *TAGS)), *(label + service for label in labels)]
 
 
 def test_random_registry_is_exported_as_dns_serves_it(server):

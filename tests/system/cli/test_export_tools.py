@@ -148,6 +148,7 @@ def test_hosts_and_zone_have_only_names_of_the_service(server):
     names = [name for line in s.cli("export", "--format", "hosts").stdout.splitlines()[1:] for name in line.split()[1:]]
     records = Tool("ldns-read-zone").accepts(export(s, "zone")).splitlines()
     names += [record.split()[0].rstrip(".") for record in records if record.split()[3] == "A"]
+    names.remove("ns.service.local")  # The server's own name, which no service can have.
     assert names and all(f".{name}".endswith(own) and "v2" not in name for name in names)
 
 

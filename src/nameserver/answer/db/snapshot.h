@@ -30,6 +30,7 @@ struct snapshot_soa {
 struct snapshot_domain {
     struct dns_name apex; /* In lower case. */
     bool is_reverse;      /* The domain is a reverse zone (in-addr.arpa or ip6.arpa). */
+    bool has_parent;      /* A parent zone may delegate it: it is not below a private top-level domain. */
     bool has_cuts;        /* The zone file has a delegation or a DNAME. */
     bool has_wildcards;   /* The zone file has a name with the label "*". */
     struct snapshot_soa soa;

@@ -36,9 +36,10 @@ struct answer_node {
     _Atomic(struct response_template *) tmpl; /* NULL for an empty non-terminal; &template_registered with `members`. */
     _Atomic(struct member_name *) members;    /* Valid after `tmpl` was read as &template_registered. */
     uint64_t hash;
-    uint32_t n_children : 30; /* This and the next two are for the control thread only. */
+    uint32_t n_children : 29; /* This and the next three are for the control thread only. */
     bool is_published : 1;    /* False for a node that exists only as an ancestor of other names. */
     bool is_cluster_node : 1; /* The name of a cluster node. */
+    bool is_name_server : 1;  /* The name ns.DOMAIN that the server has added. */
     _Atomic bool may_deny;    /* No static name lies below the name, so on_empty may cause NXDOMAIN. */
     _Atomic uint8_t role;     /* Flags of enum node_role. */
     uint8_t n_loose, len;

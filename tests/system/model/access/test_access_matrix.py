@@ -37,7 +37,7 @@ COMMANDS = [
              "HOST 10.9.9.9 OFF", "QUERIES *", "OVERRIDE payroll x WEIGHT 2 FORCE",
              "OVERRIDE payroll ANSWER all FORCE", "FLUSH", "FLUSH payroll", "FORGET a", "EXPLAIN pairoll",
              "SHARED", "SHARED SECRETS", "SHARED DIFF f [dns] FORCE", "SHARED APPLY f [dns] FORCE",
-             "ALERTS DISMISS *"]),
+             "ALERTS DISMISS *", "ZONE service.local"]),
     (ADMIN, ["TOKEN LIST", "TOKEN LIST HASHES", "TOKEN LIST USAGE", "TOKEN CLIENTS", "TOKEN REMAINS old",
              "DEREGISTER payroll x RELEASE", f"TOKEN CREATE new {'1' * 64} admin",
              f"TOKEN REPLACE new {'2' * 64} read=*", "TOKEN REVOKE new", f"TOKEN REVOKE old {'3' * 64}"]),

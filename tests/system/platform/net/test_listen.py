@@ -128,11 +128,10 @@ def test_ns_addresses_are_deduplicated(server):
     assert sorted(s.dns.dig("ns.service.local", "A", "+short").split()) == ["127.0.0.1", "127.0.0.2"]
 
 
-def test_wildcard_is_not_used_as_an_ns_address(server):
-    s = server(dns="0.0.0.0:0")
-    assert "ns.service.local." in s.wait_log("ns_without_address")[0]
-    s = server(dns="0.0.0.0:0", files={"zone": "ns A 127.0.0.1\n"}, options={"dns.zone_file": "{directory}/zone"})
-    assert "ns_without_address" not in s.log()
+def test_wildcard_stands_for_one_address(server):
+    s = server(dns="0.0.0.0:0", options={"registry.services_address": "192.0.2.7"})
+    client = DnsClient(s.ready["dns"][0].replace("0.0.0.0", "127.0.0.1"))
+    assert client.query_records("ns.service.local") == ["192.0.2.7"]
 
 
 @pytest.mark.ipv6

@@ -59,7 +59,7 @@ static void every_snippet_is_fully_substituted(void **state)
         assert_null(strstr(s.lines, "Then: "));
         buf_fini(&text);
     }
-    assert_int_equal(n, 8);
+    assert_int_equal(n, 10);
     buf_fini(&names);
     buf_init(&text, 0);
     assert_false(snippet_find("", &text));

@@ -28,7 +28,7 @@ struct format_fixture {
 static void setup(struct format_fixture *b, const struct format *format)
 {
     memset(b, 0, sizeof(*b));
-    b->options = (struct format_options){.domain = "service.local", .ns = "localhost", .ttl_s = 5};
+    b->options = (struct format_options){.domain = "service.local", .ttl_s = 5};
     buf_init(&b->out, 0);
     buf_init(&b->warnings, 0);
     b->run = (struct format_run){.options = &b->options, .out = &b->out, .warnings = &b->warnings};
@@ -251,6 +251,7 @@ static void zone_has_all_served_names(void **state)
                             "blue.web\tIN\tA\t10.0.0.5\n"
                             "blue.web\tIN\tSRV\t0 1 80 a.web\n"
                             "all.blue.web\tIN\tCNAME\tblue.web\n"
+                            "_web._blue\tIN\tSRV\t0 1 80 a.web\n"
                             "_dns._udp.web\tIN\tSRV\t0 1 53 a.web\n"
                             "peers.blue.web\tIN\tA\t10.0.0.5\n"
                             "peers.blue.web\tIN\tSRV\t0 1 80 a.web\n"
@@ -294,6 +295,8 @@ static void underscore_name_is_exported_in_both_spellings(void **state)
                             "v_2.my_app\tIN\tA\t10.0.0.8\n"
                             "v_2.my_app\tIN\tSRV\t0 65535 83 n-1.my-app\n"
                             "all.v_2.my_app\tIN\tCNAME\tv_2.my_app\n"
+                            "_my-app._v-2\tIN\tSRV\t0 65535 83 n-1.my-app\n"
+                            "_my_app._v_2\tIN\tSRV\t0 65535 83 n-1.my-app\n"
                             "_dns._tcp.my-app\tIN\tSRV\t0 65535 54 n-1.my-app\n"
                             "_dns._tcp.my_app\tIN\tSRV\t0 65535 54 n-1.my-app\n"
                             "_dns._udp.my-app\tIN\tSRV\t0 65535 53 n-1.my-app\n"

@@ -1,0 +1,110 @@
+#include "cli/export/static_records.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/array.h"
+#include "base/xalloc.h"
+#include "cli/export/catalog.h"
+#include "dns/name.h"
+
+/* Formats a key of at most `len` characters after the prefix. Names that differ only in '_' and '-' have the same. */
+static char *key_of(const char *prefix, const char *name, size_t len, char out[DNS_NAME_TEXT_MAX])
+{
+    snprintf(out, DNS_NAME_TEXT_MAX, "%s%.*s", prefix, (int)len, name);
+    for (char *at = strchr(out, '_'); at != NULL; at = strchr(at, '_'))
+        *at = '-';
+    return out;
+}
+
+static void add_key(struct static_records *r, const char *prefix, const char *name, size_t len)
+{
+    char key[DNS_NAME_TEXT_MAX];
+    r->keys = xcheck(array_reserve(r->keys, sizeof(*r->keys), r->n_keys, &r->cap_keys, 64));
+    r->keys[r->n_keys++] = xstrdup(key_of(prefix, name, len, key));
+}
+
+/* Adds a line "OWNER. TTL IN TYPE RDATA" of `len` characters. */
+static void add_line(struct static_records *r, const char *domain, const char *line, size_t len)
+{
+    char head[DNS_NAME_TEXT_MAX + 32], type[16] = "";
+    snprintf(head, sizeof(head), "%.*s", (int)len, line); /* sscanf would measure the whole page for each line. */
+    (void)sscanf(head, "%*s %*s IN %15s", type);
+    size_t owner_len = strcspn(head, "\t");
+    size_t suffix_len = strlen(domain) + strlen("..");
+    bool is_apex = owner_len <= suffix_len;
+    bool is_ns = strcmp(type, "NS") == 0;
+    buf_printf(is_apex && is_ns ? &r->apex_ns : &r->text, "%.*s\n", (int)len, line);
+    if (is_apex)
+        return;
+    add_key(r, "", line, owner_len - suffix_len);
+    if (is_ns || strcmp(type, "DNAME") == 0)
+        add_key(r, ".", line, owner_len - suffix_len);
+}
+
+/* Reads one page, and replaces `*cursor` with that of the next, which is 0 after the last. */
+static int read_page(struct client *c, const char *domain, int64_t *cursor, struct static_records *out, struct err *e)
+{
+    struct reply r;
+    char number[32];
+    snprintf(number, sizeof(number), "%lld", (long long)*cursor);
+    int rc = client_call(c, (const char *const[]){"ZONE", domain, number}, 3, &r, e);
+    if (rc != 0)
+        return rc;
+    if (reply_is_unavailable(&r) || reply_is_error(&r, "NOAUTH"))
+        rc = catalog_reply_error(&r, e);
+    else if (r.type == REPLY_ERROR)
+        rc = err_set(e, ERR_NOTFOUND, "%s", r.text);
+    *cursor = reply_field_number(&r, "cursor", 0);
+    const char *ptr_domain = reply_field_text(&r, "ptr_domain", NULL);
+    if (ptr_domain != NULL && out->ptr_domain == NULL)
+        out->ptr_domain = xstrdup(ptr_domain);
+    for (const char *line = reply_field_text(&r, "records", ""); *line != '\0'; line += strspn(line, "\n")) {
+        size_t len = strcspn(line, "\n");
+        add_line(out, domain, line, len);
+        line += len;
+    }
+    reply_fini(&r);
+    return rc;
+}
+
+static int compare_keys(const void *a, const void *b)
+{
+    return strcmp(*(char *const *)a, *(char *const *)b);
+}
+
+int static_records_read(struct client *c, const char *domain, struct static_records *out, struct err *e)
+{
+    int64_t cursor = 0;
+    int rc;
+    do {
+        rc = read_page(c, domain, &cursor, out, e);
+    } while (rc == 0 && cursor != 0);
+    xbuf_check(&out->text);
+    xbuf_check(&out->apex_ns);
+    if (out->n_keys > 0)
+        qsort(out->keys, out->n_keys, sizeof(*out->keys), compare_keys);
+    return rc;
+}
+
+void static_records_fini(struct static_records *r)
+{
+    for (size_t i = 0; i < r->n_keys; i++)
+        free(r->keys[i]);
+    free(r->keys);
+    free(r->ptr_domain);
+    buf_fini(&r->text);
+    buf_fini(&r->apex_ns);
+}
+
+bool static_records_hide(const struct static_records *r, const char *name)
+{
+    char key[DNS_NAME_TEXT_MAX];
+    if (r->n_keys == 0)
+        return false;
+    for (const char *at = key_of("", name, strlen(name), key); at != NULL; at = strchr(at + 1, '.'))
+        if (bsearch(&at, r->keys, r->n_keys, sizeof(*r->keys), compare_keys) != NULL)
+            return true;
+    return false;
+}

@@ -1,0 +1,23 @@
+/* The records of a domain that do not come from instances, as the command ZONE lists them. */
+#ifndef CLI_EXPORT_STATIC_RECORDS_H
+#define CLI_EXPORT_STATIC_RECORDS_H
+
+#include "base/buf.h"
+#include "client/client.h"
+
+struct static_records { /* initially zero */
+    struct buf text;    /* lines of a zone file, without the NS records of the apex */
+    struct buf apex_ns; /* those */
+    char *ptr_domain;   /* in a reverse zone, the absolute domain that its PTR records point to; otherwise NULL */
+    char **keys;        /* sorted: each relative owner name, and ".NAME" for one that hides the names below it */
+    size_t n_keys, cap_keys;
+};
+
+/* Reads the records of `domain`. Returns 0, an error of client_call or catalog_reply_error, or ERR_NOTFOUND with the
+ * reason if the server is older, does not serve the domain or denies the token. Always call static_records_fini. */
+int static_records_read(struct client *c, const char *domain, struct static_records *out, struct err *e) MUST_CHECK;
+void static_records_fini(struct static_records *r);
+/* Returns true if a static name, a delegation or a DNAME hides a relative, lower-case registered name. */
+bool static_records_hide(const struct static_records *r, const char *name);
+
+#endif
