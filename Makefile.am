@@ -59,13 +59,13 @@ include src/daemon/Makefile.inc
 endif
 if WITH_ETCD
 include src/cluster/Makefile.inc
-include src/control/etcdsync/Makefile.inc
+include src/control/sync/Makefile.inc
 endif
 
 # Link order: a library precedes the libraries that it uses.
 if WITH_ETCD
-etcd_libs = libetcdsync.a libcluster.a
-etcd_io_libs = libetcdsync_io.a libcluster_io.a libetcd_io.a libetcd_proto.a
+etcd_libs = libsync.a libcluster.a
+etcd_io_libs = libsync_io.a libcluster_io.a libetcd_io.a libetcd_proto.a
 endif
 if WITH_HTTP
 http_io_libs = libhttp_io.a

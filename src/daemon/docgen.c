@@ -15,7 +15,7 @@
 #include "base/array.h"
 #include "base/text/ascii.h"
 #include "cluster/io/module.h"
-#include "control/etcdsync/io/module.h"
+#include "control/sync/io/module.h"
 #include "control/notify/certificates.h"
 #include "control/notify/notify.h"
 #include "control/servicefile/io/module.h"

@@ -8,7 +8,7 @@
 #include "control/core/io/probes.h"
 #include "daemon/server.h"
 #include "platform/etcd/options.h"
-#include "control/etcdsync/io/module.h"
+#include "control/sync/io/module.h"
 #include "nameserver/forward/io/module.h"
 #include "api/http/io/module.h"
 #include "nameserver/workers/module.h"

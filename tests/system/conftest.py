@@ -48,7 +48,7 @@ OPT_IN_MARKERS = {
 }
 
 # ROLLCALL_TESTS=core leaves out the tests that have one of these markers, directories or fixtures.
-NOT_CORE = {"third_party", "extended", "cluster", "etcdsync", "old_release"}
+NOT_CORE = {"third_party", "extended", "cluster", "sync", "old_release"}
 # ROLLCALL_TESTS=sample runs one in this many tests, which ROLLCALL_SEED chooses.
 SAMPLE_ONE_IN = 3
 

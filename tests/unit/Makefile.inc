@@ -25,7 +25,7 @@ include tests/unit/api/resp/Makefile.inc
 include tests/unit/cluster/Makefile.inc
 include tests/unit/control/servicefile/Makefile.inc
 include tests/unit/agent/container/Makefile.inc
-include tests/unit/control/etcdsync/Makefile.inc
+include tests/unit/control/sync/Makefile.inc
 include tests/unit/api/http/Makefile.inc
 include tests/unit/daemon/Makefile.inc
 include tests/unit/client/Makefile.inc

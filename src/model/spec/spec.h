@@ -26,7 +26,7 @@
 #define META_VALUE_MAX  4096
 #define META_PAIR_MAX   255 /* TXT records omit a longer "key=value", which does not fit in a character-string. */
 /* In a cluster, this metadata names the external etcd key that an instance was imported from. The instance exists as
- * long as that key does (control/etcdsync/import.h). */
+ * long as that key does (control/sync/import.h). */
 #define META_ETCD_KEY        "etcd-key"
 #define PORT_NAME_MAX        15 /* RFC 6335 section 5.1 */
 #define REGION_NAME_MAX      63

@@ -5,7 +5,7 @@
  *
  * Changed service options and protection mode can affect many instances, so they trigger another scan. Running out of
  * memory triggers a delayed scan; removing a key needs no memory. */
-#include "control/etcdsync/export_private.h"
+#include "control/sync/export_private.h"
 
 #include <stdlib.h>
 #include <string.h>

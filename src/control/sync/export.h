@@ -8,10 +8,10 @@
  *
  * This code performs no I/O: the time is an argument, and etcd is a function table (platform/etcd/etcd.h). Control
  * thread only. */
-#ifndef CONTROL_ETCDSYNC_EXPORT_H
-#define CONTROL_ETCDSYNC_EXPORT_H
+#ifndef CONTROL_SYNC_EXPORT_H
+#define CONTROL_SYNC_EXPORT_H
 
-#include "control/etcdsync/import.h"
+#include "control/sync/import.h"
 #include "model/registry/registry.h"
 
 #define EXPORT_KEY_MAX (IMPORT_KEY_MAX + SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2)

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "control/etcdsync/export.h"
+#include "control/sync/export.h"
 #include "tests/lib/c/heap.h"
 #include "tests/lib/c/registry_fixture.h"
 #include "tests/lib/fakes/etcd_model.h"

@@ -1,11 +1,11 @@
 /* Shared by import.c, which maps keys to instances, and import_sync.c, which reads and watches the sources. */
-#ifndef CONTROL_ETCDSYNC_IMPORT_PRIVATE_H
-#define CONTROL_ETCDSYNC_IMPORT_PRIVATE_H
+#ifndef CONTROL_SYNC_IMPORT_PRIVATE_H
+#define CONTROL_SYNC_IMPORT_PRIVATE_H
 
 #include <stdbool.h>
 
 #include "base/map.h"
-#include "control/etcdsync/import.h"
+#include "control/sync/import.h"
 
 struct import_key {
     struct map_node node;    /* In import.keys, by key. */

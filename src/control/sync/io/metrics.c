@@ -1,5 +1,5 @@
 /* Metrics of the import from etcd and the export to etcd. */
-#include "control/etcdsync/io/module.h"
+#include "control/sync/io/module.h"
 
 struct etcdsync_values {
     struct import_counts import;

@@ -1,11 +1,11 @@
 /* Shared by imports.c (common code and standalone servers) and imports_cluster.c (cluster nodes). */
-#ifndef CONTROL_ETCDSYNC_IO_IMPORTS_PRIVATE_H
-#define CONTROL_ETCDSYNC_IO_IMPORTS_PRIVATE_H
+#ifndef CONTROL_SYNC_IO_IMPORTS_PRIVATE_H
+#define CONTROL_SYNC_IO_IMPORTS_PRIVATE_H
 
 #include "base/list.h"
 #include "base/map.h"
-#include "control/etcdsync/io/imports.h"
-#include "control/etcdsync/io/module.h"
+#include "control/sync/io/imports.h"
+#include "control/sync/io/module.h"
 
 struct imports {
     struct etcdsync_module_deps deps;

@@ -9,8 +9,8 @@
  * until it is deleted.
  *
  * This code performs no I/O: the time is an argument, and etcd is a function table (platform/etcd/etcd.h). */
-#ifndef CONTROL_ETCDSYNC_IMPORT_H
-#define CONTROL_ETCDSYNC_IMPORT_H
+#ifndef CONTROL_SYNC_IMPORT_H
+#define CONTROL_SYNC_IMPORT_H
 
 #include <stddef.h>
 #include <stdint.h>

@@ -1,10 +1,10 @@
-/* Connects control/etcdsync/import.h to the registry. A standalone server adds imported instances as static instances,
+/* Connects control/sync/import.h to the registry. A standalone server adds imported instances as static instances,
  * like those from service files. In a cluster, the leader registers them. */
-#ifndef CONTROL_ETCDSYNC_IO_IMPORTS_H
-#define CONTROL_ETCDSYNC_IO_IMPORTS_H
+#ifndef CONTROL_SYNC_IO_IMPORTS_H
+#define CONTROL_SYNC_IO_IMPORTS_H
 
 #include "control/core/core.h"
-#include "control/etcdsync/import.h"
+#include "control/sync/import.h"
 #include "platform/sys/module.h"
 
 struct etcdsync_module_deps;

@@ -1,10 +1,10 @@
 /* Imports instances from etcd and exports them to it, over one shared client. */
-#ifndef CONTROL_ETCDSYNC_IO_MODULE_H
-#define CONTROL_ETCDSYNC_IO_MODULE_H
+#ifndef CONTROL_SYNC_IO_MODULE_H
+#define CONTROL_SYNC_IO_MODULE_H
 
 #include "control/core/core.h"
-#include "control/etcdsync/io/exports.h"
-#include "control/etcdsync/io/imports.h"
+#include "control/sync/io/exports.h"
+#include "control/sync/io/imports.h"
 #include "control/notify/io/module.h"
 #include "platform/sys/module.h"
 

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "control/etcdsync/import.h"
+#include "control/sync/import.h"
 #include "tests/lib/fakes/etcd_model.h"
 
 /* ── key and value parsing ── */

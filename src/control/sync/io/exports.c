@@ -1,16 +1,16 @@
-/* Configures the exporter (control/etcdsync/export.h) and its lease TTL. etcd failures are logged and are never
+/* Configures the exporter (control/sync/export.h) and its lease TTL. etcd failures are logged and are never
  * fatal. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "base/minmax.h"
-#include "control/etcdsync/io/exports.h"
+#include "control/sync/io/exports.h"
 
 #include <stdlib.h>
 
 #include "base/log.h"
 #include "base/text/cstr.h"
 #include "platform/etcd/options.h"
-#include "control/etcdsync/io/module.h"
+#include "control/sync/io/module.h"
 #include "platform/sys/random.h"
 
 #define TTL_MIN_S 60 /* Minimum etcd lease TTL, so that exported keys survive a restart or a leader election. */

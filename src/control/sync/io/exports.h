@@ -1,9 +1,9 @@
-/* Connects control/etcdsync/export.h to the server and decides whether this process writes the keys. The writer is the
+/* Connects control/sync/export.h to the server and decides whether this process writes the keys. The writer is the
  * standalone server or the cluster leader. */
-#ifndef CONTROL_ETCDSYNC_IO_EXPORTS_H
-#define CONTROL_ETCDSYNC_IO_EXPORTS_H
+#ifndef CONTROL_SYNC_IO_EXPORTS_H
+#define CONTROL_SYNC_IO_EXPORTS_H
 
-#include "control/etcdsync/export.h"
+#include "control/sync/export.h"
 #include "platform/sys/module.h"
 
 struct etcdsync_module_deps;

@@ -3,7 +3,7 @@
  * A value that is invalid or that the registry rejects is reported once, until the error changes. If two keys define
  * the same instance, the second is rejected. Rejected instances are retried one second after any instance is
  * removed. */
-#include "control/etcdsync/import_private.h"
+#include "control/sync/import_private.h"
 
 #include <stdlib.h>
 #include <string.h>

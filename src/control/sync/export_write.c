@@ -14,7 +14,7 @@
  * - Each key is verified every VERIFY_MS, in case another program has changed or deleted it.
  * - If two registries export the same key, the last writer keeps it, as the key's lease shows. The other registry
  *   writes it again when it disappears. */
-#include "control/etcdsync/export_private.h"
+#include "control/sync/export_private.h"
 
 #include "base/minmax.h"
 

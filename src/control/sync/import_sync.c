@@ -5,7 +5,7 @@
  * revision has not decreased. Otherwise, or if the missing revisions are compacted or too large for one response, the
  * source is resynced, which is cheap for unchanged keys. Some etcd versions lose events, so the key count is verified
  * every AUDIT_MS. */
-#include "control/etcdsync/import_private.h"
+#include "control/sync/import_private.h"
 
 #include <string.h>
 

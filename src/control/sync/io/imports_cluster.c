@@ -7,7 +7,7 @@
  * rejected request and a manual deregistration. A direct registration with the same ID takes precedence. */
 #include "config.h" /* _GNU_SOURCE */
 
-#include "control/etcdsync/io/imports_private.h"
+#include "control/sync/io/imports_private.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -2,7 +2,7 @@
  * the end of the same event loop iteration. It is not written to the store, because etcd already persists it. */
 #include "config.h" /* _GNU_SOURCE */
 
-#include "control/etcdsync/io/imports_private.h"
+#include "control/sync/io/imports_private.h"
 
 #include <stdio.h>
 #include <stdlib.h>

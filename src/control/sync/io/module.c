@@ -1,6 +1,6 @@
 #include "config.h" /* _GNU_SOURCE */
 
-#include "control/etcdsync/io/module.h"
+#include "control/sync/io/module.h"
 
 #include "platform/etcd/io/client.h"
 #include "platform/etcd/io/open.h"

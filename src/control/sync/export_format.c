@@ -15,7 +15,7 @@
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
-#include "control/etcdsync/export.h"
+#include "control/sync/export.h"
 
 #define LABEL_MAX  63 /* DNS label limit (RFC 1035 section 2.3.4), since CoreDNS derives a name from the key. */
 #define ID_CUT_LEN 37 /* An ID that is too long for a label is cut to this length and followed by a hash. */

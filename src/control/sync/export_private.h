@@ -1,10 +1,10 @@
 /* Shared by export.c, which determines the desired keys, and export_write.c, which writes them to etcd. */
-#ifndef CONTROL_ETCDSYNC_EXPORT_PRIVATE_H
-#define CONTROL_ETCDSYNC_EXPORT_PRIVATE_H
+#ifndef CONTROL_SYNC_EXPORT_PRIVATE_H
+#define CONTROL_SYNC_EXPORT_PRIVATE_H
 
 #include "base/buf.h"
 #include "base/fair.h"
-#include "control/etcdsync/export.h"
+#include "control/sync/export.h"
 
 #define EXPORT_BATCH 100 /* Keys per transaction. Nested operations also count toward ETCD_TXN_OPS. */
 /* A transaction takes no more keys once its values are this large. etcd rejects requests of 1.5 MiB. */

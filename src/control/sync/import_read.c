@@ -11,7 +11,7 @@
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/host_port.h"
-#include "control/etcdsync/import.h"
+#include "control/sync/import.h"
 
 #define META_MAX        32 /* Maximum metadata entries imported per instance. */
 #define NUMBER_TEXT_MAX 24 /* Buffer size for a 64-bit integer. */
