@@ -51,6 +51,7 @@ include src/nameserver/forward/Makefile.inc
 include src/control/core/Makefile.inc
 include src/nameserver/workers/Makefile.inc
 include src/control/notify/Makefile.inc
+include src/control/sync/Makefile.inc
 include src/api/explain/Makefile.inc
 include src/api/render/Makefile.inc
 include src/api/resp/Makefile.inc
@@ -59,22 +60,21 @@ include src/daemon/Makefile.inc
 endif
 if WITH_ETCD
 include src/cluster/Makefile.inc
-include src/control/sync/Makefile.inc
 endif
 
 # Link order: a library precedes the libraries that it uses.
 if WITH_ETCD
-etcd_libs = libsync.a libcluster.a
-etcd_io_libs = libsync_io.a libcluster_io.a libetcd_io.a libetcd_proto.a
+etcd_libs = libcluster.a
+etcd_io_libs = libcluster_io.a libetcd_io.a libetcd_proto.a
 endif
 if WITH_HTTP
 http_io_libs = libhttp_io.a
 endif
-PURE_LIBS = libhttp.a $(etcd_libs) libservicefile.a libresp.a librender.a libexplain.a libnotify.a libcore.a libhealth.a \
-	libforward.a libhostnames.a libpublish.a libanswer.a libquerylog.a libstore.a libetcd.a libconfig.a libaccess.a \
+PURE_LIBS = libhttp.a libsync.a $(etcd_libs) libservicefile.a libresp.a librender.a libexplain.a libnotify.a libcore.a \
+	libhealth.a libforward.a libhostnames.a libpublish.a libanswer.a libquerylog.a libstore.a libetcd.a libconfig.a libaccess.a \
 	libregistry.a libspec.a libdns.a libbase.a $(LDNS_LIBS) $(INIH_LIBS) $(JANSSON_LIBS) $(OPENSSL_LIBS)
-IO_LIBS = $(http_io_libs) $(etcd_io_libs) libservicefile_io.a libservicefile_watch.a libresp_io.a libnotify_io.a \
-	libworkers.a libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libhostnames_io.a libpublish_io.a \
+IO_LIBS = $(http_io_libs) libsync_io.a $(etcd_io_libs) libservicefile_io.a libservicefile_watch.a libresp_io.a \
+	libnotify_io.a libworkers.a libcore_io.a libhealth_io.a libhealth_proto.a libforward_io.a libhostnames_io.a libpublish_io.a \
 	libquerylog_io.a libstore_io.a \
 	libnet.a libnet_tls.a libsys.a libconfig_io.a libdns_io.a libbase_io.a $(PURE_LIBS) $(CURL_LIBS) $(CARES_LIBS) \
 	$(SQLITE_LIBS) $(NGHTTP2_LIBS) $(OPENSSL_LIBS) $(PROTOBUF_C_LIBS) $(MICROHTTPD_LIBS) $(GNUTLS_LIBS) $(EV_LIBS) \

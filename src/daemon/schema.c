@@ -10,11 +10,12 @@
 #include "api/http/options.h"
 #include "control/notify/options.h"
 #include "control/store/options.h"
+#include "control/sync/options.h"
 
 static const struct config_section *const sections[] = {
-    &server_section, &dns_section,    &forward_section, &access_section, &registry_section,
-    &http_section,   &health_section, &store_section,   &etcd_section,   &service_section,
-    &region_section, &script_section, &notify_section,
+    &server_section,  &dns_section,    &forward_section, &access_section, &registry_section,
+    &http_section,    &health_section, &store_section,   &etcd_section,   &consul_section,
+    &service_section, &region_section, &script_section,  &notify_section,
 };
 
 static const struct config_requirement requirements[] = {

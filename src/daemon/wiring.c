@@ -8,6 +8,7 @@
 #include "control/core/io/probes.h"
 #include "daemon/server.h"
 #include "platform/etcd/options.h"
+#include "control/sync/io/consul_module.h"
 #include "control/sync/io/module.h"
 #include "nameserver/forward/io/module.h"
 #include "api/http/io/module.h"
@@ -167,6 +168,23 @@ static int start_servicefile(struct server *s, void *self, const struct module_s
     return servicefile_module_start(self, &deps, settings, e);
 }
 
+static int start_consul(struct server *s, void *self, const struct module_settings *settings, struct err *e)
+{
+    const struct consul_module_deps deps = {
+        .loop = s->loop,
+        .main_loop = s->main_loop,
+        .time = s->time,
+        .daemon = server_callbacks(s),
+        .lifecycle = &s->lifecycle,
+        .role = s->node.role,
+        .nodes = s->node.nodes,
+        .core = s->core,
+        .answer_db = s->answer_db,
+        .alerting = s->alerting,
+    };
+    return consul_module_start(self, &deps, settings, e);
+}
+
 static int start_forward(struct server *s, void *self, const struct module_settings *settings, struct err *e)
 {
     const struct forward_module_deps deps = {
@@ -305,6 +323,7 @@ const struct module_entry module_table[] = {
     {&regions_module, MODULE_STAGE_RESTORED, start_regions},
     /* Overrides stored instances. */
     {&servicefile_module, MODULE_STAGE_RESTORED, start_servicefile},
+    {&consul_module, MODULE_STAGE_RESTORED, start_consul},
 #if WITH_ETCD
     {&etcdsync_module, MODULE_STAGE_RESTORED, start_etcdsync},
 #endif

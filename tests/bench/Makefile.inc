@@ -66,6 +66,11 @@ bench-cluster: rollcalld $(bench_tools)
 bench-http: rollcalld $(bench_tools)
 	$(bench_run) web
 
+.PHONY: bench-migration
+bench-migration: rollcalld
+	$(srcdir)/tests/lib/peers "$(PEERS)" consul
+	ROLLCALL_TEST_PEERS="$(PEERS)" $(bench_run) migration
+
 .PHONY: bench-agent
 bench-agent: rollcalld rollcall rollcall-agent
 	$(with_engines) $(bench_run) agent

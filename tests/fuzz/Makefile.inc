@@ -12,6 +12,7 @@ endif
 fuzz_programs = \
 	tests/fuzz/fuzz_check_spec \
 	tests/fuzz/fuzz_config \
+	tests/fuzz/fuzz_consul \
 	tests/fuzz/fuzz_container \
 	tests/fuzz/fuzz_etcd_message \
 	tests/fuzz/fuzz_forward \
@@ -32,6 +33,9 @@ tests_fuzz_fuzz_check_spec_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 
 tests_fuzz_fuzz_config_SOURCES = tests/fuzz/fuzz_config.c src/daemon/schema.c $(fuzz_main)
 tests_fuzz_fuzz_config_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
+
+tests_fuzz_fuzz_consul_SOURCES = tests/fuzz/fuzz_consul.c $(dns_fixture) $(fuzz_main)
+tests_fuzz_fuzz_consul_LDADD = $(PURE_LIBS) $(FUZZ_ENGINE)
 
 tests_fuzz_fuzz_container_SOURCES = tests/fuzz/fuzz_container.c $(fuzz_main)
 tests_fuzz_fuzz_container_LDADD = libcontainer.a $(PURE_LIBS) $(FUZZ_ENGINE)

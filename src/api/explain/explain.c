@@ -72,6 +72,8 @@ static const char *describe_health(const struct explanation *x, const struct ins
 {
     if (i->is_silent && instance_is_healthy(i))
         return instance_silence_reason(i);
+    if (spec_is_from_consul(i->spec) && !i->is_silent)
+        return cstr_or_empty(spec_check_meta(i->spec, META_OUTPUT, 0));
     if (is_kept_despite_failures(i))
         return "a check is failing, but too few instances would remain; it leaves after 10 to 30 s of failures";
     if (instance_has_lost_address(i, i->spec))

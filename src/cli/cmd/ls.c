@@ -5,6 +5,7 @@
 #include "base/buf.h"
 #include "base/duration.h"
 #include "base/xalloc.h"
+#include "base/text/ascii.h"
 #include "cli/cmd/table.h"
 #include "cli/input/endpoint.h"
 #include "cli/input/service.h"
@@ -213,17 +214,20 @@ static void add_check_rows(struct screen_table *t, const struct reply *instance)
     const char *overdue = reply_field_text(instance, "overdue", "");
     const char *address_lost = reply_field_text(instance, "address_lost", "");
     const struct reply *checks = reply_field_list(instance, "checks");
+    bool is_from_consul = ascii_has_prefix(reply_field_text(instance, "source", ""), SOURCE_CONSUL);
     if (unresolved[0] != '\0')
         add_check_row(t, id, "unresolved", reply_field_text(instance, "address", "?"), unresolved);
     if (incomplete[0] != '\0')
         add_check_row(t, id, "incomplete", reply_field_text(instance, "address", "?"), incomplete);
     if (overdue[0] != '\0')
         add_check_row(t, id, "critical", "lease", overdue);
+    else if (silent[0] != '\0' && is_from_consul)
+        add_check_row(t, id, "silent", "lease", SILENT_CONSUL_REASON);
     else if (silent[0] != '\0')
         add_check_row(t, id, "silent", "lease", attribute_silent_reason(silent));
     if (address_lost[0] != '\0')
         add_check_row(t, id, "critical", "address", address_lost);
-    for (size_t k = 0; k < checks->n; k++) {
+    for (size_t k = is_from_consul ? 1 : 0; k < checks->n; k++) { /* The first then only repeats the state. */
         const struct reply *check = &checks->items[k];
         add_check_row(t, id, check_summary(instance, check), reply_field_text(check, "check", "?"),
                       reply_field_text(check, "output", ""));

@@ -457,21 +457,21 @@ static void warn(void *arg, const char *text)
     doctor_report(arg, DOCTOR_WARNING, "%s", text);
 }
 
-/* Warns if the import from etcd or the export to etcd has stalled. */
-static void check_etcd_sync(struct doctor *d)
+/* Warns if the INFO field `row` has the cause of a stall. */
+static void check_stall(struct doctor *d, const char *row, const char *subject, const char *advice)
 {
-    static const struct {
-        const char *row, *detail;
-    } directions[] = {{"import_stalled", "the import of services from etcd is stalled"},
-                      {"export_stalled", "the export of services to etcd is stalled"}};
-    for (size_t i = 0; i < ARRAY_LEN(directions); i++) {
-        char cause[256];
-        doctor_info(d, directions[i].row, cause, sizeof(cause));
-        if (cause[0] == '\0')
-            continue;
-        buf_puts(&d->advice, ETCD_ADVICE);
-        doctor_report(d, DOCTOR_WARNING, "%s: %s", directions[i].detail, cause);
-    }
+    char cause[256];
+    doctor_info(d, row, cause, sizeof(cause));
+    if (cause[0] == '\0')
+        return;
+    buf_puts(&d->advice, advice);
+    doctor_report(d, DOCTOR_WARNING, "%s is stalled: %s", subject, cause);
+}
+
+void doctor_consul(struct doctor *d)
+{
+    check_stall(d, "consul_import_stalled", "the import of services from Consul",
+                "Check Consul and the options in [consul]. If the migration is complete, remove [consul] import.\n");
 }
 
 void doctor_etcd(struct doctor *d)
@@ -480,7 +480,8 @@ void doctor_etcd(struct doctor *d)
     char fresh[8], failing[256];
     size_t before = d->n_findings;
     const char *cluster = server_info_cluster(buf_cstr(&d->info));
-    check_etcd_sync(d);
+    check_stall(d, "import_stalled", "the import of services from etcd", ETCD_ADVICE);
+    check_stall(d, "export_stalled", "the export of services to etcd", ETCD_ADVICE);
     if (cluster == NULL)
         return;
     server_info_field(cluster, "fresh", fresh, sizeof(fresh));

@@ -163,7 +163,8 @@ static void begin(struct format_run *f)
 static void service(struct format_run *f, const struct catalog_service *s)
 {
     for (size_t i = 0; i < s->n; i++)
-        write_instance(f, s, &s->instances[i]);
+        if (!spec_is_from_consul(s->instances[i].spec)) /* Only the import can register it. */
+            write_instance(f, s, &s->instances[i]);
 }
 
 static void end(struct format_run *f)

@@ -428,7 +428,11 @@ void alert_tracker_change(struct alert_tracker *tracker, const struct effect *ch
         .is_removed_by_check = change->u.change.kind == CHANGE_REMOVED,
     };
     CSTR_COPY(o.name, o.service->name);
-    if (change->u.change.instance != NULL) {
+    if (change->u.change.instance != NULL && spec_is_from_consul(o.spec)) {
+        /* Consul's own monitoring covers it. It only counts towards the alerts that its service has anyway. */
+        if (o.service->policy.min_instances == 0 && alerts_find_group(&tracker->alerts, o.name) == NULL)
+            return;
+    } else if (change->u.change.instance != NULL) {
         bool is_stopped = change->u.change.is_removed || kind_of_state[change->u.change.new_state] == ALERT_REMOVED;
         o.has_abandoned_start = is_stopped && is_unhealthy(change->u.change.old_state);
         track_allowance(&tracker->allowances, change, wall_us);

@@ -183,8 +183,8 @@ static const struct option_type option_patterns = {"list", .set = patterns_set, 
                                                    .is_portable = option_always_portable};
 static const struct option_type option_words = {"words", .set = words_set, .is_portable = option_always_portable};
 static const struct option_type option_hours = {"hours", .set = hours_set, .is_portable = option_always_portable};
-static const struct option_type option_url = {"URL", .set = url_set, .clear = option_text_clear,
-                                              .is_portable = option_always_portable};
+const struct option_type option_url = {"URL", .set = url_set, .clear = option_text_clear,
+                                       .is_portable = option_always_portable};
 static const struct option_type option_server = {"server", .set = server_set, .clear = option_text_clear,
                                                  .is_portable = server_is_portable};
 static const struct option_type option_mail = {"address", .set = mail_set, .clear = option_text_clear,

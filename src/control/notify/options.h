@@ -38,6 +38,7 @@ struct config_notify { /* one [notify NAME] section; unset strings are NULL */
 /* NULL-terminated lists of option values, in the order of enum alert_kind and enum alert_severity. */
 extern const char *const config_event_words[], *const config_severity_words[];
 
+extern const struct option_type option_url; /* An HTTP or HTTPS URL without credentials. */
 extern const struct config_section notify_section;
 
 /* Returns a hash of the notifier's type and filters, which is the same on all hosts. */

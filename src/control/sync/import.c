@@ -1,4 +1,4 @@
-/* Maps imported etcd keys to instances. A new key adds an instance, and deleting the key removes it.
+/* Maps imported keys to instances. A new key adds an instance, and deleting the key removes it.
  *
  * A value that is invalid or that the registry rejects is reported once, until the error changes. If two keys define
  * the same instance, the second is rejected. Rejected instances are retried one second after any instance is
@@ -27,8 +27,7 @@ static uint64_t hash_reason(const char *reason)
     return hash_text(last_quote, hash) | 1;
 }
 
-/* Counts a key that is skipped or only partly served, and reports it to the sink. */
-static void report(struct import *m, const char *key, const char *reason)
+void import_report(struct import *m, const char *key, const char *reason)
 {
     m->counts.skipped++;
     m->sink.report(m->sink.arg, key, reason);
@@ -40,7 +39,7 @@ static void report_once(struct import_key *k, const char *reason)
     struct import *m = k->range->import;
     uint64_t hash = hash_reason(reason);
     if (hash != k->error_hash)
-        report(m, k->key, reason);
+        import_report(m, k->key, reason);
     k->error_hash = hash;
 }
 
@@ -108,6 +107,32 @@ const struct import_instance *import_each(const struct import *m, const struct i
     return &CONTAINER_OF(next, struct import_key, by_name)->instance;
 }
 
+bool import_is_same_endpoint(const struct instance_spec *a, const struct instance_spec *b)
+{
+    char address_a[ADDRESS_TEXT_MAX], address_b[ADDRESS_TEXT_MAX];
+    return a->port == b->port && strcasecmp(spec_target(a, NULL, address_a), spec_target(b, NULL, address_b)) == 0;
+}
+
+static uint64_t hash_endpoint(const struct import *m, const char *service, const struct instance_spec *spec)
+{
+    char text[ADDRESS_TEXT_MAX];
+    uint64_t hash = hash_text(label_fold(service, text), m->options.seed + spec->port);
+    return hash_text(label_fold(spec_target(spec, NULL, text), text), hash);
+}
+
+const struct import_instance *import_each_at(const struct import *m, const char *service,
+                                             const struct instance_spec *spec, const struct import_instance *after)
+{
+    MAP_FOR_EACH_HASH (struct import_key, k, &m->endpoints, by_endpoint, hash_endpoint(m, service, spec)) {
+        const struct import_instance *i = &k->instance;
+        if (after == NULL && label_equal(i->service, service) && import_is_same_endpoint(i->spec, spec))
+            return i;
+        if (i == after)
+            after = NULL;
+    }
+    return NULL;
+}
+
 /* Schedules another attempt, in RETRY_MS, to add the instances that were rejected. */
 static void retry_soon(struct import *m)
 {
@@ -126,6 +151,7 @@ static int remove_instance(struct import_key *k)
     if (rc != 0)
         return rc;
     map_remove(&m->instances, &k->by_name);
+    map_remove(&m->endpoints, &k->by_endpoint);
     k->is_added = false;
     m->counts.instances--;
     retry_soon(m); /* A rejected instance may have needed the name or the room. */
@@ -156,7 +182,10 @@ static int add_instance(struct import_key *k)
     if (!k->is_added) {
         map_insert(&m->instances, &k->by_name, hash);
         m->counts.instances++;
+    } else {
+        map_remove(&m->endpoints, &k->by_endpoint);
     }
+    map_insert(&m->endpoints, &k->by_endpoint, hash_endpoint(m, k->instance.service, k->instance.spec));
     k->is_added = true;
     if (k->instance.warning != NULL)
         report_once(k, k->instance.warning);
@@ -233,11 +262,11 @@ static int clear_instance(struct import_key *k)
 
 /* Applies the new value of a key. An invalid value is reported once and removes the key's instance. So does a key that
  * is not meant for import (ERR_NOTFOUND), but without a report. Returns 0 or ERR_NOMEM. */
-static int apply_value(struct import_key *k, const struct etcd_kv *kv)
+static int apply_value(struct import_key *k, const struct etcd_kv *kv, import_parse_fn *parse, const void *arg)
 {
     struct import_instance parsed;
     struct err e;
-    int rc = import_read(&k->range->source, kv, &parsed, &e);
+    int rc = parse(arg, kv, &parsed, &e);
     if (rc == ERR_NOMEM)
         return rc;
     if (rc == 0) {
@@ -252,14 +281,14 @@ static int apply_value(struct import_key *k, const struct etcd_kv *kv)
 }
 
 /* A key that is too long is only reported. A known key whose revision has not changed is only marked as seen. */
-int import_put(struct import_range *r, const struct etcd_kv *kv)
+int import_put(struct import_range *r, const struct etcd_kv *kv, import_parse_fn *parse, const void *arg)
 {
     struct import *m = r->import;
     if (kv->key_len > IMPORT_KEY_MAX) {
         char start[IMPORT_KEY_MAX / 4] = "";
         memcpy(start, kv->key, sizeof(start) - 1);
         r->has_long_keys = true;
-        report(m, start, "the key is too long");
+        import_report(m, start, "the key is too long");
         return 0;
     }
     uint64_t hash = hash_bytes(kv->key, kv->key_len, m->options.seed);
@@ -271,7 +300,7 @@ int import_put(struct import_range *r, const struct etcd_kv *kv)
     k->generation = r->generation;
     if (k->mod_revision == kv->mod_revision)
         return 0;
-    return apply_value(k, kv);
+    return apply_value(k, kv, parse, arg);
 }
 
 /* Removes the key and its instance. On ERR_NOMEM both stay. */
@@ -320,6 +349,8 @@ int import_new(const struct import_options *o, const struct import_sink *sink, s
     int rc = map_init(&m->keys);
     if (rc == 0)
         rc = map_init(&m->instances);
+    if (rc == 0)
+        rc = map_init(&m->endpoints);
     if (rc != 0) {
         import_free(m);
         return ERR_NOMEM;
@@ -338,6 +369,7 @@ void import_free(struct import *m)
         free_key(key);
     map_fini(&m->keys);
     map_fini(&m->instances);
+    map_fini(&m->endpoints);
     free(m);
 }
 

@@ -8,6 +8,8 @@
  * is unavailable. An invalid value is reported once and skipped. If two keys define the same instance, the first wins
  * until it is deleted.
  *
+ * Consul's catalog is a further source of keys (consul.h).
+ *
  * This code performs no I/O: the time is an argument, and etcd is a function table (platform/etcd/etcd.h). */
 #ifndef CONTROL_SYNC_IMPORT_H
 #define CONTROL_SYNC_IMPORT_H
@@ -47,7 +49,7 @@ struct import_instance {
 int import_read(const struct import_source *s, const struct etcd_kv *kv, struct import_instance *out,
                 struct err *e) MUST_CHECK;
 
-/* Returns true if the instance was imported from an etcd key. */
+/* Returns true if the instance was imported from an etcd key or from Consul. */
 bool import_owns(const struct registry *r, const struct instance *i);
 
 struct import_sink {
@@ -82,6 +84,11 @@ uint64_t import_next_ms(const struct import *m);
 /* Returns an imported instance, or NULL. Ignores case and treats '_' as '-'. The result is valid until the next event
  * loop iteration. */
 const struct import_instance *import_find(const struct import *m, const char *service, const char *id);
+/* Iterates over the imported instances of `service` that have the address and port of `spec`; see import_each. */
+const struct import_instance *import_each_at(const struct import *m, const char *service,
+                                             const struct instance_spec *spec, const struct import_instance *after);
+/* Compares the ports, and the addresses that a client would connect to. */
+bool import_is_same_endpoint(const struct instance_spec *a, const struct instance_spec *b);
 /* Returns the imported instance that follows `after`, the first one if `after` is NULL, or NULL past the end. The
  * result is valid until the next event loop iteration. */
 const struct import_instance *import_each(const struct import *m, const struct import_instance *after);

@@ -1,4 +1,4 @@
-/* Shared by import.c, which maps keys to instances, and import_sync.c, which reads and watches the sources. */
+/* Shared by import.c, which maps keys to instances, and the sources of keys: import_sync.c for etcd, and consul.c. */
 #ifndef CONTROL_SYNC_IMPORT_PRIVATE_H
 #define CONTROL_SYNC_IMPORT_PRIVATE_H
 
@@ -8,8 +8,9 @@
 #include "control/sync/import.h"
 
 struct import_key {
-    struct map_node node;    /* In import.keys, by key. */
-    struct map_node by_name; /* In import.instances, by service and ID, while is_added. */
+    struct map_node node;        /* In import.keys, by key. */
+    struct map_node by_name;     /* In import.instances, by service and ID, while is_added. */
+    struct map_node by_endpoint; /* In import.endpoints, by service, address and port, while is_added. */
     struct import_range *range;
     int64_t mod_revision;            /* etcd revision of the value that has been applied, or 0. */
     uint64_t error_hash;             /* Hash of the last error reported for this key, or 0 if none. */
@@ -54,15 +55,19 @@ struct import {
     struct etcd *etcd;
     /* retry_ms is when rejected instances are retried, or UINT64_MAX if no retry is scheduled. */
     uint64_t now_ms, retry_ms;
-    struct map keys, instances;
+    struct map keys, instances, endpoints;
     struct import_counts counts;
     bool is_failing; /* An etcd outage has been reported to the sink. */
     struct import_range ranges[];
 };
 
+/* Parses the value of a key, like import_read. */
+typedef int import_parse_fn(const void *arg, const struct etcd_kv *kv, struct import_instance *out, struct err *e);
+/* Counts a key that is skipped or only partly served, and reports it to the sink. */
+void import_report(struct import *m, const char *key, const char *reason);
 /* Applies a new or changed key, which may add, replace or remove its instance. Returns 0, or ERR_NOMEM, after which the
  * caller must resync. */
-int import_put(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK;
+int import_put(struct import_range *r, const struct etcd_kv *kv, import_parse_fn *parse, const void *arg) MUST_CHECK;
 /* Removes a deleted key and its instance, if the key is known. Returns 0, or ERR_NOMEM, after which the caller must
  * resync. */
 int import_delete(struct import_range *r, const struct etcd_kv *kv) MUST_CHECK;

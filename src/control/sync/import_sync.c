@@ -63,6 +63,11 @@ static void request_resync(struct import_range *r)
     schedule_in(r, RETRY_MS);
 }
 
+static int parse_value(const void *source, const struct etcd_kv *kv, struct import_instance *out, struct err *e)
+{
+    return import_read(source, kv, out, e);
+}
+
 /* ── resync ── */
 
 /* Sets the start of the next page to the successor of the key `last`, by appending a zero byte. */
@@ -82,7 +87,7 @@ static void next_after(struct import_range *r, const struct etcd_kv *last)
 static int apply_page(struct import_range *r, const struct etcd_range_result *page)
 {
     for (size_t i = 0; i < page->n; i++) {
-        int rc = import_put(r, &page->kvs[i]);
+        int rc = import_put(r, &page->kvs[i], parse_value, &r->source);
         if (rc != 0)
             return rc;
     }
@@ -161,7 +166,7 @@ static void on_events(void *arg, const struct etcd_header *header, const struct 
         if (events[i].is_delete)
             rc = import_delete(r, kv);
         else
-            rc = import_put(r, kv);
+            rc = import_put(r, kv, parse_value, &r->source);
         if (rc != 0) {
             request_resync(r);
             return;

@@ -29,6 +29,8 @@ struct registry {
     void *verify_arg;
     registry_may_write_fn *may_write; /* May be NULL. */
     void *may_write_arg;
+    registry_lend_fn *lend; /* May be NULL. */
+    void *lend_arg;
     struct client_hosts hosts;
     struct registry_counts counts;
     struct setting_table settings;

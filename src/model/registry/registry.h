@@ -97,7 +97,7 @@ struct event {
         struct {
             struct instance_spec *spec; /* borrowed; the registry takes its own reference */
             uint64_t session;           /* ID of the connection to bind the lease to (SESSION), or 0. */
-            bool is_imported;           /* Sent by the etcd importer, which alone may set META_ETCD_KEY. */
+            bool is_imported;           /* Sent by an importer; see spec_is_imported. Any lease is valid. */
             bool no_takeover;           /* ERR_MOVED if the ID has another ServiceID, or another node and endpoint. */
             /* The spec that `spec` was derived from (borrowed), or NULL. ERR_NOLEASE if it is no longer current. */
             struct instance_spec *base;
@@ -166,6 +166,11 @@ void registry_set_verifier(struct registry *r, registry_verify_fn *fn, void *arg
 /* Sets a function that returns whether a token may still write a service. If not, its silent instances expire. */
 typedef bool registry_may_write_fn(void *arg, const char *token, const char *service);
 void registry_set_rights(struct registry *r, registry_may_write_fn *fn, void *arg);
+/* Sets a function, or NULL, that adds to the check tags of an instance with check_tags_borrow. `spec` is the one that
+ * `i` has or is about to get. Call this again whenever the result may have changed; it visits all instances. */
+typedef void registry_lend_fn(void *arg, const struct instance *i, const struct instance_spec *spec,
+                              char tags[CHECK_TAGS_SIZE]);
+void registry_set_tag_lender(struct registry *r, registry_lend_fn *fn, void *arg, uint64_t now_ms);
 
 struct silence_counts {
     uint32_t n_hosts, n_silent; /* of the hosts whose clients keep instances registered */

@@ -161,7 +161,12 @@ const char *spec_meta(const struct instance_spec *d, const char *key)
 
 bool spec_is_imported(const struct instance_spec *d)
 {
-    return spec_meta(d, META_ETCD_KEY) != NULL;
+    return spec_meta(d, META_ETCD_KEY) != NULL || spec_is_from_consul(d);
+}
+
+bool spec_is_from_consul(const struct instance_spec *d)
+{
+    return spec_meta(d, META_CONSUL_IMPORT) != NULL;
 }
 
 /* ── silent clients ── */

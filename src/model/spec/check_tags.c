@@ -50,6 +50,28 @@ static bool has_registered_tag(const struct instance_spec *d, const char *tag)
     return false;
 }
 
+static bool follows_check(const struct check_spec *checks, size_t n, const char *tag)
+{
+    char text[CHECK_SPEC_TEXT_MAX];
+    for (size_t k = 0; k < n; k++)
+        if (checks[k].has_tag && label_equal(check_tag(&checks[k], text), tag))
+            return true;
+    return false;
+}
+
+void check_tags_borrow(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d, const struct check_spec *fallback,
+                       const char *tag)
+{
+    bool fits = strlen(tags) + 1 + strlen(tag) < CHECK_TAGS_SIZE - 1; /* That also keeps their number below 256. */
+    if (!fits || !tag_is_name(tag) || has_registered_tag(d, tag) || check_tags_contain(tags, tag))
+        return;
+    if (d->n_checks > 0 && follows_check(d->more->checks, d->n_checks, tag))
+        return;
+    if (d->n_checks == 0 && fallback != NULL && follows_check(fallback, 1, tag))
+        return;
+    list_append(tags, tag);
+}
+
 int spec_verify_tag_checks(const struct instance_spec *d, struct err *e)
 {
     char tag[CHECK_SPEC_TEXT_MAX], other[CHECK_SPEC_TEXT_MAX];

@@ -22,6 +22,7 @@ enum feature {
     FEATURE_ALERT_SETTINGS = FEATURE_LEVEL_1_1, /* The ALERTS command; dismissals and silences are settings. */
     FEATURE_OWN_HOST = FEATURE_LEVEL_1_1,       /* A drained host may be TOKEN@HOST. */
     FEATURE_PEER_HEARD = FEATURE_LEVEL_1_1,     /* Nodes send PEER_HEARD. */
+    FEATURE_CONSUL_IMPORT = FEATURE_LEVEL_1_1,  /* [consul] import stores instances, which may be silent. */
 };
 
 #endif

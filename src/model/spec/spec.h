@@ -42,6 +42,9 @@
 #define META_TAG_OVERRIDE   "consul-tag-override"
 #define META_WARNING_WEIGHT "consul-warning-weight"
 #define META_ZONE           "consul-zone"
+#define META_NODE_ADDRESS   "consul-node-address" /* the address of META_NODE, if the instance has another */
+#define META_NODE_META      "consul-node-meta-"   /* key prefix for that node's metadata */
+#define META_CONSUL_IMPORT  "consul-import" /* marks an instance of [consul] import; "udp" if Consul checks it by UDP */
 /* These keys end with the number of a check, from 1. */
 #define META_CHECK     "consul-check-" /* the CheckID, unless it is the default */
 #define META_CHECKNAME "consul-name-"
@@ -163,7 +166,8 @@ void spec_unref(struct instance_spec *d); /* Frees the spec with its last refere
 bool spec_equal(const struct instance_spec *a, const struct instance_spec *b);
 /* Like spec_equal, but also disregards the lease duration, RENEW_TIMEOUT, SOURCE, HOLDER and the author. */
 bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b);
-bool spec_is_imported(const struct instance_spec *d); /* True if the metadata includes META_ETCD_KEY. */
+bool spec_is_imported(const struct instance_spec *d);    /* True if it has META_ETCD_KEY or META_CONSUL_IMPORT. */
+bool spec_is_from_consul(const struct instance_spec *d); /* True if it has META_CONSUL_IMPORT. */
 /* Returns the cluster node on whose host the instance is known to run, or NULL. That is known for an instance that is
  * bound to its node, or that a Consul client on the node's host has registered, unless it names an external node. */
 const char *spec_local_node(const struct instance_spec *d);
@@ -227,6 +231,10 @@ bool check_tags_contain(const char *list, const char *tag);
 /* Appends the tag of a passing check to the comma-separated `tags`, unless it has none or `d` has registered that
  * tag. */
 void check_tags_add(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d, const struct check_spec *passing);
+/* Appends a tag that another registry gives the instance `d`, unless `d` has it already, one of its checks decides it,
+ * or it cannot be a check tag. `fallback` applies if `d` has no checks, and may be NULL. */
+void check_tags_borrow(char tags[CHECK_TAGS_SIZE], const struct instance_spec *d, const struct check_spec *fallback,
+                       const char *tag);
 /* Returns ERR_BADARG if a check's tag has another source too, or ERR_LIMIT if the tags of all checks are too long. */
 int spec_verify_tag_checks(const struct instance_spec *d, struct err *e) MUST_CHECK;
 /* Gives the caller a reference to a spec that equals `d` and has these check tags. Returns 0, ERR_BADARG or

@@ -67,10 +67,9 @@ static size_t skip_underscore_labels(const struct parsed_query *q, size_t apex_a
     return at;
 }
 
-/* Returns true for NAME and all.NAME directly below the apex, and for their SRV forms such as _web._tcp and
- * _http._tcp.web. For an unknown service only these fail over, because resolver search lists produce names such as
- * www.example.com.service.local and _ldap._tcp.example.com.service.local. */
-static bool is_service_name(const struct parsed_query *q, const struct snapshot_domain *d)
+/* Counts the labels below the apex, without those of the SRV and "all." forms: at most 1 for NAME, all.NAME, _web._tcp
+ * and _http._tcp.web, and 2 for TAG.NAME. */
+static size_t count_own_labels(const struct parsed_query *q, const struct snapshot_domain *d)
 {
     static const uint8_t all[] = "\3" LABEL_ALL;
     size_t all_len = sizeof(all) - 1;
@@ -78,8 +77,10 @@ static bool is_service_name(const struct parsed_query *q, const struct snapshot_
     size_t at = skip_underscore_labels(q, apex_at);
     if (at + all_len < apex_at && memcmp(q->exact + at, all, all_len) == 0)
         at += all_len;
-    at += 1U + q->exact[at];
-    return at >= apex_at;
+    size_t n = 0;
+    for (; at < apex_at; at += 1U + q->exact[at])
+        n++;
+    return n;
 }
 
 /* Returns true for peers.NAME, peers.TAG.NAME and _PORT._tcp.peers.NAME. */
@@ -112,7 +113,11 @@ bool response_try_failover_missing(struct response *resp, const struct snapshot_
         if (tmpl != NULL)
             return false;
     }
-    if (!is_service_name(q, d))
+    /* The service is unknown. Resolver search lists produce names such as www.example.com.service.local. */
+    size_t n_labels = count_own_labels(q, d);
+    if (n_labels > 2)
         return false;
-    return mark_failover(resp, &d->failover);
+    struct failover_list targets = d->failover;
+    targets.may_be_foreign = n_labels == 2;
+    return mark_failover(resp, &targets);
 }

@@ -134,7 +134,7 @@ static size_t finish_local(struct forward *f, const struct forward_waiter *w, si
  * response of a service whose local instances have failed is no such denial: this cluster has observed that. */
 static bool is_unfounded_denial(const struct forward_failover *failover, const uint8_t *packet, size_t len)
 {
-    if (failover->unanswered == 0)
+    if (failover->unanswered == 0 || failover->targets.may_be_foreign)
         return false;
     if (dns_rcode(packet) == DNS_NXDOMAIN)
         return true;

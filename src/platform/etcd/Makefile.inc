@@ -1,12 +1,13 @@
 noinst_LIBRARIES += libetcd.a
 # The options are always compiled in, so that a --without-etcd build can reject them with a specific error.
-libetcd_a_SOURCES = src/platform/etcd/options.c src/platform/etcd/options.h
+# So is the interface, which the importer refers to.
+libetcd_a_SOURCES = \
+	src/platform/etcd/etcd.c \
+	src/platform/etcd/etcd.h \
+	src/platform/etcd/options.c \
+	src/platform/etcd/options.h
 
 if WITH_ETCD
-libetcd_a_SOURCES += \
-	src/platform/etcd/etcd.c \
-	src/platform/etcd/etcd.h
-
 noinst_LIBRARIES += libetcd_io.a
 libetcd_io_a_SOURCES = \
 	src/platform/etcd/io/calls.c \

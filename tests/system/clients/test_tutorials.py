@@ -196,12 +196,14 @@ def test_load_balancing(terminal, guide):
 
 @pytest.mark.extended
 def test_migrating_from_consul(terminal, guide):
-    terminal.write("/etc/rollcall/rollcalld.conf", guide.take("[dns]"))
+    """Consul is only a stub here. test_consul_migration.py follows the guide with the real one."""
+    terminal.write("/usr/local/bin/consul", "#!/bin/sh\necho consul")
+    terminal.write("/etc/consul.d/web.json", '{"service": {"name": "web", "address": "10.77.0.5", "port": 8080}}')
+    terminal.write("/etc/rollcall/conf.d/consul.conf", guide.take("[dns]"))
     terminal.start_server()
-    guide.run("curl -X PUT")
-    terminal.run(guide.take("curl"), '... "10.0.0.5" ...')
-    terminal.wait("dig @127.0.0.1 +short web.service.dc1.consul", "10.0.0.5")
+    terminal.run("rollcall register web 10.77.0.6 8080 --ttl 0")
     guide.finish()
+    terminal.wait("dig @127.0.0.1 +short web.service.dc1.consul | sort", "10.77.0.5 10.77.0.6")
 
 
 @pytest.mark.soak

@@ -48,8 +48,8 @@ static void expect_all_keys_rejected(unsigned feature, const struct config_secti
 /* A new section also needs a call of config_check_section() in the tests of its feature. */
 static void schema_has_expected_sections(void **state)
 {
-    static const char *const names[] = {"server", "dns",  "forward", "access", "registry", "http",  "health",
-                                        "store",  "etcd", "service", "region", "script",   "notify"};
+    static const char *const names[] = {"server", "dns",  "forward", "access",  "registry", "http",   "health",
+                                        "store",  "etcd", "consul",  "service", "region",   "script", "notify"};
     assert_int_equal(daemon_schema.n_sections, sizeof(names) / sizeof(names[0]));
     for (size_t i = 0; i < daemon_schema.n_sections; i++)
         assert_string_equal(daemon_schema.sections[i]->name, names[i]);

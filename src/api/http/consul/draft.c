@@ -135,11 +135,11 @@ static const struct instance *find_old(const struct consul_draft *d, const struc
 }
 
 /* Returns true if the registration may take over the checks of `old`, the instance that it replaces. It may not if a
- * service file defines `old`, or if `old` is another client's instance of a different service. */
+ * service file or Consul defines `old`, or if `old` is another client's instance of a different service. */
 static bool may_inherit_checks(const struct consul_draft *d, const struct http_call *call, const struct instance *old)
 {
     const struct registry *registry = call->server->deps->registry;
-    if (registry_file(registry, old) != NULL)
+    if (registry_file(registry, old) != NULL || spec_is_from_consul(old->spec))
         return false;
     /* Another token could have prepared this ID in its own service with a failing check. */
     return access_is_author(&call->access, old->spec) || old->service == registry_service(registry, d->service);

@@ -16,10 +16,8 @@
 #include "api/http/http.h"
 #include "model/registry/registry.h"
 
-#define HTTP_ID_MAX       CHECK_ID_SIZE         /* buffer size for a ServiceID or CheckID */
-#define META_NODE_ADDRESS "consul-node-address" /* the address of META_NODE, if the instance has another */
-#define META_NODE_GUEST   "consul-node-guest"   /* That node is another token's; this instance does not describe it. */
-#define META_NODE_META    "consul-node-meta-"   /* key prefix for that node's metadata */
+#define HTTP_ID_MAX     CHECK_ID_SIZE       /* buffer size for a ServiceID or CheckID */
+#define META_NODE_GUEST "consul-node-guest" /* That node is another token's; this instance does not describe it. */
 
 struct http_ids;
 

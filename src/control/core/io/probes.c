@@ -227,13 +227,17 @@ static bool is_misdirected(const struct probes *p, const struct probe_job *job)
 {
     char address[ADDRESS_TEXT_MAX];
     uint8_t bytes[sizeof(struct in6_addr)];
-    if (!spec_has_keeper(job->spec) || strcmp(job->check_spec->text, PORT_PROBE) != 0)
+    const char *host = NULL;
+    if (spec_has_keeper(job->spec))
+        host = spec_keeper_host(job->spec);
+    else if (spec_is_silent(job->spec)) /* It is imported from Consul. */
+        host = spec_meta(job->spec, META_NODE_ADDRESS);
+    if (host == NULL || strcmp(job->check_spec->text, PORT_PROBE) != 0)
         return false;
     if (spec_is_checked_by_server(job->spec, job->instance->service->policy.check)) /* A user has asked for it. */
         return false;
-    const char *host = spec_keeper_host(job->spec);
     const char *target = spec_target(job->spec, job->resolved, address);
-    if (strcmp(host, nodes_own_host(p->deps.nodes)) == 0 || strcmp(host, target) == 0)
+    if (strcmp(host, nodes_own_host(p->deps.nodes)) == 0 || strcmp(host, target) == 0 || host_is_loopback(host))
         return false;
     bool is_v6 = strchr(target, ':') != NULL;
     if (inet_pton(is_v6 ? AF_INET6 : AF_INET, target, bytes) != 1)

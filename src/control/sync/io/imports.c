@@ -2,17 +2,30 @@
  * the end of the same event loop iteration. It is not written to the store, because etcd already persists it. */
 #include "config.h" /* _GNU_SOURCE */
 
-#include "control/sync/io/imports_private.h"
+#include "control/sync/io/imports.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 
 #include "base/log.h"
 #include "base/text/cstr.h"
+#include "control/sync/io/module.h"
+#include "control/sync/io/reconciler.h"
 #include "platform/etcd/options.h"
 #include "platform/sys/random.h"
 
 #define STARTUP_MS 5000 /* Maximum time that startup waits for the initial import. */
+
+struct imports {
+    struct etcdsync_module_deps deps;
+    uint64_t startup_ms; /* Deadline for the initial import, or 0 if startup is not waiting for it. */
+    const struct loop_time *time;
+    struct import *import;
+    struct effects effects;
+    bool is_complete;             /* The completion of the initial import has been logged. */
+    char error[ERR_TEXT_MAX];     /* Current etcd error, or "". */
+    struct reconciler reconciler; /* Active only on the leader of a cluster. */
+};
 
 /* Passes the accumulated effects to the core, and clears them. During the initial import, changes are hidden from the
  * log and the watchers (is_quiet): they would flood the log, and no client is watching yet. */
@@ -58,6 +71,17 @@ static int on_withdraw(void *arg, const struct import_instance *i)
     return rc;
 }
 
+static int on_cluster_withdraw(void *arg, const struct import_instance *i)
+{
+    return reconciler_enqueue(&((struct imports *)arg)->reconciler, i->service, i->spec->id);
+}
+
+/* Adding and withdrawing are the same: the reconciler decides later what the instance needs. */
+static int on_cluster_add(void *arg, const struct import_instance *i, const char *key, struct err *e)
+{
+    return on_cluster_withdraw(arg, i);
+}
+
 /* Logs a skipped key. If `key` is NULL, stores and logs an etcd outage instead, or its end if `reason` is NULL too. */
 static void on_report(void *arg, const char *key, const char *reason)
 {
@@ -89,8 +113,8 @@ static int make_import(struct imports *m, const struct config *c, struct etcd *e
 {
     struct import_sink sink = {.arg = m, .add = on_add, .withdraw = on_withdraw, .report = on_report, .wake = on_wake};
     if (m->deps.is_cluster) {
-        sink.add = imports_cluster_add;
-        sink.withdraw = imports_cluster_withdraw;
+        sink.add = on_cluster_add;
+        sink.withdraw = on_cluster_withdraw;
     }
     struct import_options o = {.seed = random_u64()};
     struct import_source *sources;
@@ -120,15 +144,16 @@ int imports_new(const struct etcdsync_module_deps *deps, const struct config *c,
     /* A cluster node does not wait, because the shared registry already contains the imported instances. */
     if (!deps->is_cluster)
         m->startup_ms = m->time->mono_ms + STARTUP_MS;
-    m->rescan_ms = UINT64_MAX;
-    list_init(&m->pending);
+    m->reconciler = (struct reconciler){
+        .core = deps->core, .main_loop = deps->main_loop, .time = deps->time, .marker = META_ETCD_KEY};
+    reconciler_init(&m->reconciler);
     effects_init(&m->effects);
     int rc = make_import(m, c, etcd);
     if (rc != 0) {
         imports_free(m);
         return rc;
     }
-    m->request = core_add_reply_handler(deps->core, imports_reply, m) | 1; /* A request ID must not be 0. */
+    m->reconciler.import = m->import;
     *out = m;
     return 0;
 }
@@ -137,7 +162,7 @@ void imports_free(struct imports *m)
 {
     if (m != NULL) {
         import_free(m->import);
-        imports_cluster_clear(m);
+        reconciler_stop(&m->reconciler);
         effects_fini(&m->effects);
         free(m);
     }
@@ -178,7 +203,8 @@ void imports_tick(struct imports *m)
                   NULL);
     }
     if (m->deps.is_cluster) {
-        imports_cluster_tick(m);
+        bool has_registry = m->deps.lifecycle->upgrade != UPGRADE_HANDED_OVER;
+        reconciler_tick(&m->reconciler, counts.is_complete && has_registry && m->deps.role->is_leader);
         return;
     }
     bool is_starting = m->startup_ms != 0;
@@ -194,10 +220,16 @@ uint64_t imports_next_ms(const struct imports *m)
         return UINT64_MAX;
     uint64_t next_ms = import_next_ms(m->import);
     if (m->deps.is_cluster)
-        return clock_earlier(next_ms, imports_cluster_next_ms(m));
+        return clock_earlier(next_ms, reconciler_next_ms(&m->reconciler));
     if (m->startup_ms != 0)
         return clock_earlier(next_ms, m->startup_ms);
     return next_ms;
+}
+
+void imports_change(struct imports *m, const struct effect *change)
+{
+    if (m != NULL)
+        reconciler_change(&m->reconciler, change);
 }
 
 bool imports_is_ready(const struct imports *m)

@@ -10,8 +10,7 @@
 struct etcdsync_module_deps;
 struct imports;
 
-/* Returns 0 or ERR_NOMEM. Sets `*out` to NULL if no import is configured; all functions but imports_reply accept
- * NULL. */
+/* Returns 0 or ERR_NOMEM. Sets `*out` to NULL if no import is configured; all other functions accept NULL. */
 int imports_new(const struct etcdsync_module_deps *deps, const struct config *c, struct etcd *etcd,
                 struct imports **out) MUST_CHECK;
 void imports_free(struct imports *m); /* Call after the event loop has stopped. */
@@ -26,11 +25,7 @@ bool imports_is_ready(const struct imports *m); /* True once startup no longer w
 const char *imports_error(const struct imports *m);
 /* Fills in the importer's counters, or zeros if `m` is NULL. */
 void imports_counts(const struct imports *m, struct import_counts *out);
-
-/* In a cluster, receives the core's reply to a request of the import. An error is logged, at a limited rate, and
- * schedules a full reconciliation. */
-void imports_reply(void *arg, const struct effect *reply);
-/* Call for every registry change. On a cluster's leader, queues a changed or removed import for reconciliation. */
+/* Call for every registry change. */
 void imports_change(struct imports *m, const struct effect *change);
 
 #endif

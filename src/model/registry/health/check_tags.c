@@ -6,6 +6,8 @@
  * renewal. */
 #include "model/registry/health/check_tags.h"
 
+#include <string.h>
+
 #include "base/minmax.h"
 #include "base/must.h"
 #include "model/registry/entry.h"
@@ -22,16 +24,34 @@ char *instance_checked_tags(const struct instance *i, char out[CHECK_TAGS_SIZE])
     return out;
 }
 
+void check_tags_add_borrowed(const struct entry *e, const struct instance_spec *spec, char tags[CHECK_TAGS_SIZE])
+{
+    const struct registry *r = service_of(e)->registry;
+    if (r->lend != NULL)
+        r->lend(r->lend_arg, &e->pub, spec, tags);
+}
+
+void registry_set_tag_lender(struct registry *r, registry_lend_fn *fn, void *arg, uint64_t now_ms)
+{
+    r->lend = fn;
+    r->lend_arg = arg;
+    for (struct service *s = registry_each(r, NULL); s != NULL; s = registry_each(r, s))
+        LIST_FOR_EACH (struct instance, i, &s->ordered, link)
+            if (i->owner == NULL && check_tags_are_outdated(entry_of(i), now_ms))
+                entry_arm(r, entry_of(i), now_ms);
+}
+
 /* Returns the check tags to write if the passing checks grant `granted`. While the quota postpones recoveries, the
  * instance gains no tag. It then also loses all tags together, because each loss would be another write. */
 static const char *tags_to_write(const struct entry *e, const char *granted, uint64_t now_ms,
                                  char buffer[CHECK_TAGS_SIZE])
 {
     const struct instance_spec *spec = e->pub.spec;
+    check_tags_add_borrowed(e, spec, strcpy(buffer, granted));
     if (!quota_postpones_recovery(e, now_ms))
-        return granted;
+        return buffer;
     for (size_t k = spec_n_registered_tags(spec); k < spec->n_tags; k++)
-        if (!check_tags_contain(granted, spec->more->tags[k]))
+        if (!check_tags_contain(buffer, spec->more->tags[k]))
             return "";
     return spec_check_tags(spec, buffer);
 }

@@ -4,6 +4,8 @@
 
 #include "model/registry/write/op.h"
 
+/* Appends the tags that the entry borrows if it has `spec`; see registry_set_tag_lender. */
+void check_tags_add_borrowed(const struct entry *e, const struct instance_spec *spec, char tags[CHECK_TAGS_SIZE]);
 /* Returns whether the tags that a locally owned instance's passing checks grant (`tag=`) differ from those in its
  * spec, apart from gains that the quota postpones. */
 bool check_tags_are_outdated(const struct entry *e, uint64_t now_ms);

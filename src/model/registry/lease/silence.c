@@ -167,6 +167,8 @@ static bool is_port_sufficient(const struct instance *i, bool is_mass_silence)
 
 const char *instance_silence_reason(const struct instance *i)
 {
+    if (spec_is_from_consul(i->spec))
+        return SILENT_CONSUL_REASON;
     if (!spec_has_port_probe(i->spec))
         return attribute_silent_reason(attribute_text(i->spec, ATTRIBUTE_SILENT));
     bool is_mass_silence = registry_silence_counts(const_service_entry_of(i->service)->registry).is_mass;
@@ -190,7 +192,9 @@ void registry_set_rights(struct registry *r, registry_may_write_fn *fn, void *ar
 static bool is_revoked(const struct registry *r, const struct instance *i)
 {
     char token[KEEPER_MAX + 1];
-    return r->may_write != NULL && !r->may_write(r->may_write_arg, spec_keeper_token(i->spec, token), i->service->name);
+    if (r->may_write == NULL || !spec_has_keeper(i->spec))
+        return false;
+    return !r->may_write(r->may_write_arg, spec_keeper_token(i->spec, token), i->service->name);
 }
 
 /* Returns whether a silent instance is to stay registered. */
@@ -198,7 +202,7 @@ static bool should_stay(struct registry *r, struct entry *e, uint64_t now_ms)
 {
     const struct instance *i = &e->pub;
     struct instance_checks *checks = i->checks;
-    bool is_mass_silence = hosts_are_mostly_silent(r, now_ms);
+    bool is_mass_silence = hosts_are_mostly_silent(r, now_ms) || spec_is_from_consul(i->spec);
     bool is_healthy = instance_is_healthy(i) && instance_state_is_served(entry_health(e, now_ms));
     if (!is_healthy || has_failing_check(i, true)) /* The agent's last word outweighs an open port. */
         return false;
@@ -243,6 +247,6 @@ uint32_t silence_patience_ms(const struct instance *i, const struct check_spec *
     if (is_port_probe && !port->has_succeeded) /* A firewall may be the cause, so the lease decides as usual. */
         return UINT32_MAX;
     bool is_mass_silence = registry_silence_counts(const_service_entry_of(i->service)->registry).is_mass;
-    bool may_be_cut_off = kind == FAILURE_TIMEOUT && is_mass_silence;
+    bool may_be_cut_off = kind == FAILURE_TIMEOUT && (is_mass_silence || spec_is_from_consul(i->spec));
     return may_be_cut_off && is_last_resort(i) ? UINT32_MAX : usual_ms;
 }

@@ -32,7 +32,8 @@ int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
     struct entry *e = op->entry;
     struct instance_spec *tagged;
     char tags[CHECK_TAGS_SIZE];
-    int rc = spec_with_check_tags(op->spec, entry_check_tags_with(e, op->spec, now_ms, tags), &tagged);
+    check_tags_add_borrowed(e, op->spec, entry_check_tags_with(e, op->spec, now_ms, tags));
+    int rc = spec_with_check_tags(op->spec, tags, &tagged);
     if (rc != 0)
         return rc;
     spec_unref(op->spec);

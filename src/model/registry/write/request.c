@@ -173,8 +173,8 @@ static int check_lease(const struct registry_options *o, uint32_t lease_ms, stru
     return err_set(e, ERR_BADARG, "invalid TTL %s: expected %s to %s", duration_format(lease_ms, requested), min, max);
 }
 
-/* Returns ERR_BADARG if a REGISTER sets META_ETCD_KEY, which makes the instance's lifetime depend on that key, unless
- * it comes from the etcd importer or repeats an imported registration unchanged. */
+/* Returns ERR_BADARG if a REGISTER marks the instance as imported, which lets an importer remove it, unless it comes
+ * from the importer or repeats an imported registration unchanged. */
 static int check_import_key(const struct registry *r, const struct event *ev, struct err *e)
 {
     const struct instance_spec *spec = ev->u.reg.spec;
@@ -183,6 +183,8 @@ static int check_import_key(const struct registry *r, const struct event *ev, st
     const struct instance *existing = registry_find(r, ev->service, spec->id);
     if (existing != NULL && spec_equal(existing->spec, spec))
         return 0;
+    if (spec_is_from_consul(spec))
+        return err_set(e, ERR_BADARG, "metadata \"" META_CONSUL_IMPORT "\" is reserved; change the instance in Consul");
     return err_set(e, ERR_BADARG,
                    "metadata \"%s\" is reserved for instances created by [etcd] import; edit the etcd key instead, or "
                    "omit this metadata",
@@ -313,7 +315,7 @@ int register_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     struct err x = {0};
     struct entry *e;
     int rc = service_name_check(ev->service, &x);
-    if (rc == 0)
+    if (rc == 0 && !ev->u.reg.is_imported)
         rc = check_lease(&r->options, ev->u.reg.spec->lease_ms, &x);
     if (rc == 0)
         rc = check_import_key(r, ev, &x);

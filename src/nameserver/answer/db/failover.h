@@ -10,6 +10,7 @@ struct failover_list {
     uint32_t ttl_s;       /* Caps the TTL of remote answers, so that clients soon return to local instances. */
     uint32_t apex_len;    /* Wire length of the local domain in which the name lies. */
     bool has_failed_here; /* A local instance has failed, as opposed to being drained, starting or unresolved. */
+    bool may_be_foreign;  /* A search list may have produced the name, so an unreachable cluster must not fail it. */
 };
 
 #endif

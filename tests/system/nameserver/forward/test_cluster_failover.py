@@ -60,9 +60,9 @@ def test_service_resolves_locally_or_by_failover(clusters):
     assert answer.rcode() == dns.rcode.NOERROR and not answer.answer
     assert reason(answer) == "no local instance: failover to dc2.service.local"
     assert dc1.query("web.service.local", "HTTPS").rcode() == dns.rcode.NOERROR
-    assert dc1.query_records("v1.web.service.local") == []  # a tag of a service that is unknown locally
+    assert dc1.query_records("v1.web.service.local") == ["10.3.0.1"]  # a tag of a service that is unknown locally
     assert dc1.query_records("all.web.service.local") == dc1.query_records("ALL.web.service.local") == ["10.2.0.1"]
-    assert dc1.query_records("all.v1.web.service.local") == []
+    assert dc1.query_records("all.v1.web.service.local") == ["10.3.0.1"]
     assert dc1.dns.dig("+short", "SRV", "_web._tcp.service.local") == "0 1 80 a2.web.dc2.service.local.\n"
     assert dc1.query_records("a2.web.dc2.service.local", tcp=True) == ["10.2.0.1"]
     # A local instance takes precedence.
@@ -159,7 +159,7 @@ def test_remote_service_is_not_denied_while_its_cluster_is_cut_off(server):
             answer = dc1.query(dc1.name(name), rdtype, use_edns=0)
             assert answer.rcode() == dns.rcode.SERVFAIL and "aa" not in flags(answer), name
         # A resolver must be able to continue with its search list.
-        assert dc1.dns.rcode(dc1.name("www.example.com")) == "NXDOMAIN"
+        assert dc1.dns.rcode(dc1.name("www.example.com")) == dc1.dns.rcode(dc1.name("example.com")) == "NXDOMAIN"
         assert dc1.dns.rcode(dc1.name("_ldap._tcp.example.com"), "SRV") == "NXDOMAIN"
 
 

@@ -97,9 +97,13 @@ static void unknown_service_uses_default_failover(void **state)
     assert_int_equal(route_of("db.service.local", DNS_A, false), DC3);
     assert_int_equal(route_of("_db._tcp.service.local", DNS_SRV, false), DC3);
     assert_int_equal(route_of("db.service.local", DNS_A, true), 0);
-    /* Names produced by a resolver's search list do not fail over. */
-    assert_int_equal(route_of("www.example.service.local", DNS_A, false), 0);
-    assert_int_equal(route_of("_ldap._tcp.example.com.service.local", DNS_SRV, false), 0);
+    assert_int_equal(route_of("primary.db.service.local", DNS_A, false), DC3);
+    assert_int_equal(route_of("all.primary.db.service.local", DNS_A, false), DC3);
+    assert_int_equal(route_of("_http._tcp.primary.db.service.local", DNS_SRV, false), DC3);
+    assert_int_equal(route_of("peers.db.service.local", DNS_A, false), 0);
+    /* Longer names come from a resolver's search list. */
+    assert_int_equal(route_of("www.example.com.service.local", DNS_A, false), 0);
+    assert_int_equal(route_of("_ldap._tcp.corp.example.com.service.local", DNS_SRV, false), 0);
     assert_int_equal(route_of("_http._tcp.db.service.local", DNS_SRV, false), DC3);
     assert_int_equal(route_of("all.db.service.local", DNS_A, false), DC3);
     assert_int_equal(dns_fixture_configure(&s, &(struct dns_fixture_options){0}), 0);
@@ -175,8 +179,9 @@ static void missing_name_fails_over_by_its_form_or_ancestor(void **state)
         uint64_t route;
     } cases[] = {
         {"all.db", DC3},
-        {"all.v1.db", 0},
-        {"xyz.db", 0},
+        {"all.v1.db", DC3},
+        {"xyz.db", DC3},
+        {"x.yz.db", 0},
         {"peers", DC3},
         {"peers.db", 0},
         {"peersx.web", DC2},

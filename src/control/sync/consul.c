@@ -1,0 +1,184 @@
+/* Splits a listing into nodes without parsing it, and passes the services of the changed nodes to the importer. */
+#include "control/sync/consul.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "control/sync/import_private.h"
+
+#define ENTRIES_MAX     100000 /* Limits the nodes, and also the instances. */
+#define NODE_VALUES_MAX 500000 /* JSON values in one node, which bounds the parser's memory: about 10,000 services. */
+#define STEP_BYTES      (1 << 17) /* Bytes to parse in one call. */
+#define SKIP_SPEEDUP    32        /* How much faster an unchanged node is skipped than parsed. */
+
+struct consul_source {
+    struct import_range range;
+    const struct publisher *publisher;
+    struct buf previous, current; /* The revisions (int64_t) of the nodes in the last listing, sorted, and this one. */
+};
+
+int consul_source_new(const struct import_sink *sink, const struct publisher *publisher, uint64_t seed,
+                      struct consul_source **out)
+{
+    struct consul_source *s = calloc(1, sizeof(*s));
+    if (s == NULL || import_new(&(struct import_options){.seed = seed}, sink, NULL, &s->range.import) != 0) {
+        free(s);
+        return ERR_NOMEM;
+    }
+    s->publisher = publisher;
+    *out = s;
+    return 0;
+}
+
+void consul_source_free(struct consul_source *s)
+{
+    if (s == NULL)
+        return;
+    import_free(s->range.import);
+    buf_fini(&s->previous);
+    buf_fini(&s->current);
+    free(s);
+}
+
+struct import *consul_source_import(const struct consul_source *s)
+{
+    return s->range.import;
+}
+
+static int compare_revisions(const void *a, const void *b)
+{
+    return memcmp(a, b, sizeof(int64_t));
+}
+
+static bool has_revision(const struct buf *sorted, int64_t revision)
+{
+    size_t n = sorted->len / sizeof(revision);
+    return n > 0 && bsearch(&revision, sorted->data, n, sizeof(revision), compare_revisions) != NULL;
+}
+
+/* Returns the length of the JSON object at the start of `text`, or 0 if it is incomplete or has too many values. */
+static size_t object_len(const char *text, size_t len)
+{
+    size_t depth = 0, n_values = 0;
+    bool is_in_string = false;
+    for (size_t at = 0; at < len && n_values < NODE_VALUES_MAX; at++) {
+        char c = text[at];
+        if (c == '"') {
+            is_in_string = !is_in_string;
+        } else if (is_in_string) {
+            if (c == '\\')
+                at++;
+        } else if (c == ',') {
+            n_values++;
+        } else if (c == '{' || c == '[') {
+            n_values++;
+            depth++;
+        } else if (c == '}' || c == ']') {
+            if (--depth == 0)
+                return at + 1;
+        }
+    }
+    return 0;
+}
+
+static int put_services(struct consul_source *s, struct consul_entry *entry, int64_t revision)
+{
+    size_t i;
+    json_array_foreach (json_object_get(entry->node, "Services"), i, entry->service) {
+        char key[IMPORT_KEY_MAX + 2]; /* A truncated key is still too long, so it is reported. */
+        snprintf(key, sizeof(key), "%s/%s", consul_string(entry->node, "Node"), consul_string(entry->service, "ID"));
+        const struct etcd_kv kv = {.key = key, .key_len = strlen(key), .mod_revision = revision};
+        int rc = import_put(&s->range, &kv, consul_read, entry);
+        if (rc != 0)
+            return rc;
+    }
+    return 0;
+}
+
+/* Passes the services of a node to the importer. Returns 0 or ERR_NOMEM. */
+static int apply_node(struct consul_source *s, const char *text, size_t len, int64_t revision)
+{
+    json_error_t error = {.text = ""};
+    struct consul_entry entry = {.publisher = s->publisher, .worst_checks = json_object(), .udp_checks = json_object()};
+    entry.node = json_loadb(text, len, JSON_ALLOW_NUL, &error); /* The output of a check may contain any byte. */
+    int rc = 0;
+    if (entry.node == NULL && (error.text[0] == '\0' || json_error_code(&error) == json_error_out_of_memory)) {
+        rc = ERR_NOMEM;
+    } else if (entry.node == NULL) {
+        import_report(s->range.import, "", "a node is not valid JSON");
+    } else if (consul_string(entry.node, "PeerName")[0] == '\0') { /* A peer's services have other DNS names. */
+        rc = consul_index_checks(&entry);
+        if (rc == 0)
+            rc = put_services(s, &entry, revision);
+    }
+    json_decref(entry.node);
+    json_decref(entry.worst_checks);
+    json_decref(entry.udp_checks);
+    return rc;
+}
+
+/* Ends a listing, and removes the keys that none of its nodes has. */
+static int finish(struct consul_source *s, struct err *e)
+{
+    buf_fini(&s->previous);
+    s->previous = s->current;
+    s->current = (struct buf){0};
+    if (s->previous.len > 0)
+        qsort(s->previous.data, s->previous.len / sizeof(int64_t), sizeof(int64_t), compare_revisions);
+    bool has_service = false;
+    s->range.generation++;
+    MAP_FOR_EACH (struct import_key, k, &s->range.import->keys, node) {
+        if (has_revision(&s->previous, k->mod_revision)) {
+            k->generation = s->range.generation;
+            has_service = true;
+        }
+    }
+    if (!has_service)
+        return err_set(e, ERR_IO, "Consul lists no service; the token needs read access to nodes and services");
+    if (import_sweep(&s->range) != 0)
+        return err_set_code(e, ERR_NOMEM);
+    return 0;
+}
+
+static int apply_nodes(struct consul_source *s, const char *listing, size_t len, size_t *at, struct err *e)
+{
+    for (size_t cost = 0; cost < STEP_BYTES;) {
+        while (*at < len && strchr(", \t\r\n", listing[*at]) != NULL)
+            ++*at;
+        const char *node = listing + *at;
+        if (*at < len && *node == ']')
+            return finish(s, e);
+        size_t node_len = *at < len && *node == '{' ? object_len(node, len - *at) : 0;
+        if (node_len == 0)
+            return err_set(e, ERR_FORMAT, "the response is not a list of nodes, or a node is too large");
+        int64_t revision = (int64_t)(hash_bytes(node, node_len, s->range.import->options.seed) | 1);
+        bool is_unchanged = has_revision(&s->previous, revision);
+        buf_append(&s->current, &revision, sizeof(revision));
+        if (s->current.failed || (!is_unchanged && apply_node(s, node, node_len, revision) != 0))
+            return err_set_code(e, ERR_NOMEM);
+        if (s->current.len > ENTRIES_MAX * sizeof(revision) || s->range.n_keys > ENTRIES_MAX) {
+            s->range.generation++;
+            (void)!import_sweep(&s->range); /* Otherwise these keys would make every later listing fail too. */
+            return err_set(e, ERR_LIMIT, "Consul has more than %d nodes or instances", ENTRIES_MAX);
+        }
+        *at += node_len;
+        cost += is_unchanged ? node_len / SKIP_SPEEDUP : node_len;
+    }
+    return ERR_MORE;
+}
+
+int consul_source_apply(struct consul_source *s, const char *listing, size_t len, size_t *at, struct err *e)
+{
+    if (*at == 0) {
+        if (len == 0 || listing[0] != '[')
+            return err_set(e, ERR_FORMAT, "the response is not a list of nodes");
+        if (s->current.len > 0 ||
+            s->current.failed) /* The keys have a mix of two listings, so no node can be skipped. */
+            buf_reset(&s->previous);
+        buf_reset(&s->current);
+        *at = 1;
+    }
+    return apply_nodes(s, listing, len, at, e);
+}

@@ -1,0 +1,456 @@
+/* Every node follows Consul, and the leader stores the instances. A twin is an imported instance with the service,
+ * address and port of one of ours. It is registered only until ours has a verdict, and lends ours its tags.
+ *
+ * While the listing is not current, no instance is added. After STALL_MS, the healthy ones become silent, so that the
+ * rules of model/registry/lease/silence.c decide how long they stay. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "control/sync/io/consul_module.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/log.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
+#include "control/sync/io/consul_watch.h"
+#include "control/sync/io/reconciler.h"
+#include "control/sync/options.h"
+#include "platform/config/digest.h"
+#include "platform/etcd/options.h"
+#include "platform/sys/random.h"
+#include "platform/sys/secret.h"
+
+#define STALL_MS        6000 /* As for a silent client. It outlasts an election or a restart of Consul's agent. */
+#define SILENT_LEASE_MS 4000
+#define STARTUP_MS      5000 /* Maximum time that startup waits for the first listing. */
+
+enum consul_state {
+    CONSUL_OFF,
+    CONSUL_UNKNOWN, /* There is no listing yet, or the latest request has failed. */
+    CONSUL_CURRENT,
+    CONSUL_STALLED,
+};
+
+struct consul_files {
+    char *token;
+    struct tls *trust;
+};
+
+struct consul_import {
+    struct consul_module_deps deps;
+    struct registry *registry;
+    struct reconciler reconciler;
+    struct consul_source *source; /* NULL if the state is CONSUL_OFF. */
+    struct consul_watch *watch;
+    enum consul_state state;
+    bool has_listing;    /* A complete one has been applied. */
+    bool has_changes;    /* The borrowed tags must be reviewed. */
+    uint64_t stall_ms;   /* When a failure becomes CONSUL_STALLED, or UINT64_MAX. */
+    uint64_t startup_ms; /* Until when startup waits, or 0. */
+    struct buf digest;   /* Of this node's settings, while the state is CONSUL_OFF. */
+    char error[ERR_TEXT_MAX];
+};
+
+/* ── instances in both registries ── */
+
+/* A check that is critical from the start has the same state after a failure, so only a success ends the doubt. */
+static bool has_verdict(const struct instance *i)
+{
+    enum instance_state state = instance_own_state(i);
+    for (size_t k = 0; state == STATE_CRITICAL && !i->has_passed && k < i->spec->n_checks; k++)
+        if (i->spec->more->checks[k].initial == CHECK_CRITICAL)
+            return false;
+    return state != STATE_STARTING && state != STATE_LOST;
+}
+
+/* Returns whether `imported` is the twin of an instance that decides for both. */
+static bool is_replaced(const struct consul_import *m, const char *service, const struct instance_spec *imported)
+{
+    const struct service *s = registry_service(m->registry, service);
+    if (s == NULL)
+        return false;
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+        if (has_verdict(i) && !spec_is_from_consul(i->spec) && import_is_same_endpoint(i->spec, imported))
+            return true;
+    return false;
+}
+
+static void enqueue(struct consul_import *m, const char *service, const char *id)
+{
+    if (reconciler_enqueue(&m->reconciler, service, id) != 0)
+        reconciler_retry(&m->reconciler);
+}
+
+/* Queues the twins of `spec`, which may be NULL: those that are registered, and those that Consul lists. */
+static void enqueue_twins(struct consul_import *m, const struct service *s, const struct instance_spec *spec)
+{
+    if (spec == NULL || spec_is_from_consul(spec))
+        return;
+    const struct import_instance *twin = NULL;
+    while ((twin = import_each_at(m->reconciler.import, s->name, spec, twin)) != NULL)
+        enqueue(m, s->name, twin->spec->id);
+    if (m->state == CONSUL_CURRENT)
+        return;
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+        if (spec_is_from_consul(i->spec) && import_is_same_endpoint(i->spec, spec))
+            enqueue(m, s->name, i->spec->id);
+}
+
+static void on_change(void *self, const struct effect *change)
+{
+    struct consul_import *m = self;
+    reconciler_change(&m->reconciler, change);
+    if (m->state == CONSUL_OFF || !m->reconciler.is_active)
+        return;
+    enqueue_twins(m, change->u.change.service, change->u.change.old_spec);
+    if (change->u.change.new_spec != change->u.change.old_spec)
+        enqueue_twins(m, change->u.change.service, change->u.change.new_spec);
+}
+
+static void lend_tags(void *arg, const struct instance *i, const struct instance_spec *spec, char tags[CHECK_TAGS_SIZE])
+{
+    const struct consul_import *m = arg;
+    const struct check_spec *fallback = i->service->policy.check;
+    if (spec_is_from_consul(spec) || !nodes_may_use(m->deps.nodes, FEATURE_CONSUL_IMPORT))
+        return;
+    if (!m->has_listing && i->spec != NULL) /* It keeps what it borrowed before the restart. */
+        for (size_t k = spec_n_registered_tags(i->spec); k < i->spec->n_tags; k++)
+            check_tags_borrow(tags, spec, fallback, i->spec->more->tags[k]);
+    const struct import_instance *twin = NULL;
+    while ((twin = import_each_at(m->reconciler.import, i->service->name, spec, twin)) != NULL)
+        for (size_t k = 0; k < twin->spec->n_tags; k++)
+            check_tags_borrow(tags, spec, fallback, twin->spec->more->tags[k]);
+}
+
+/* ── what is registered ── */
+
+static void make_silent(struct spec_input *in, const void *arg)
+{
+    static const char *const checks[] = {CONSUL_CHECK, PORT_PROBE};
+    const struct instance_spec *spec = arg;
+    in->lease_ms = SILENT_LEASE_MS;
+    in->silent = SILENT_UNPROBED;
+    if (spec->port != 0 && strcmp(spec_meta(spec, META_CONSUL_IMPORT), "udp") != 0) {
+        in->silent = SILENT_PROBED;
+        in->checks = checks;
+        in->n_checks = 2;
+    }
+}
+
+/* Returns a reference to the spec that a registered instance has while the listing is not current. */
+static struct instance_spec *outage_spec(struct consul_import *m, const struct instance *i)
+{
+    struct instance_spec *silent;
+    bool is_healthy = spec_external_status(i->spec, 0) != CHECK_CRITICAL;
+    if (m->state != CONSUL_STALLED || i->is_silent || !is_healthy)
+        return spec_ref(i->spec);
+    if (spec_edit(i->spec, make_silent, i->spec, &silent, NULL) == 0)
+        return silent;
+    reconciler_retry(&m->reconciler);
+    return spec_ref(i->spec);
+}
+
+static void amend(void *arg, const char *service, const struct instance *existing, struct instance_spec **desired)
+{
+    struct consul_import *m = arg;
+    if (m->state == CONSUL_UNKNOWN || m->state == CONSUL_STALLED) {
+        spec_unref(*desired);
+        *desired = existing != NULL ? outage_spec(m, existing) : NULL;
+    }
+    if (*desired != NULL && is_replaced(m, service, *desired)) {
+        spec_unref(*desired);
+        *desired = NULL;
+    }
+}
+
+/* Returns whether another node, even one that is down, has a different [consul] import or may be about to say so. */
+static bool nodes_disagree(struct consul_import *m)
+{
+    const struct node_list *nodes = m->deps.nodes;
+    for (const struct owner *node = nodes->self->next; node != NULL; node = node->next) {
+        struct node_report other;
+        char name[DIGEST_NAME_MAX];
+        (void)nodes->report(nodes, node, &other);
+        if (other.digest == NULL && other.address != NULL)
+            return true;
+        if (other.digest == NULL || !node->is_listed)
+            continue;
+        struct digest_cursor cursor = {.a = buf_cstr(&m->digest), .b = other.digest};
+        while (digest_next_difference(&cursor, name))
+            if (strcmp(name, "[consul] import") == 0)
+                return true;
+    }
+    return false;
+}
+
+static bool may_write(struct consul_import *m)
+{
+    const struct node_list *nodes = m->deps.nodes;
+    bool has_registry = m->deps.lifecycle->upgrade == UPGRADE_NONE;
+    if (!has_registry || !m->deps.role->is_leader || m->deps.role->is_joining)
+        return false;
+    if (!nodes_may_use(nodes, FEATURE_CONSUL_IMPORT))
+        return false;
+    /* A leader that merely lacks the option must not remove the instances. */
+    return nodes == NULL || m->state != CONSUL_OFF || m->reconciler.is_active || !nodes_disagree(m);
+}
+
+/* ── following Consul ── */
+
+static void set_state(struct consul_import *m, enum consul_state state)
+{
+    if (state != m->state)
+        reconciler_stop(&m->reconciler); /* The next tick compares everything. */
+    m->state = state;
+    m->stall_ms = UINT64_MAX;
+}
+
+static int on_withdraw(void *arg, const struct import_instance *i)
+{
+    struct consul_import *m = arg;
+    m->has_changes = true;
+    enqueue(m, i->service, i->spec->id);
+    return 0;
+}
+
+static int on_add(void *arg, const struct import_instance *i, const char *key, struct err *e)
+{
+    return on_withdraw(arg, i);
+}
+
+static void on_skipped(void *arg, const char *key, const char *reason)
+{
+    log_event(LOG_LEVEL_WARN, "import_skipped", "source", "consul", "key", key, "reason", reason, NULL);
+}
+
+static void on_wake(void *arg)
+{
+    main_loop_wake(((struct consul_import *)arg)->deps.main_loop);
+}
+
+static void on_done(void *arg, const char *error)
+{
+    struct consul_import *m = arg;
+    bool was_failing = m->error[0] != '\0';
+    CSTR_COPY(m->error, cstr_or_empty(error));
+    on_wake(m);
+    if (error == NULL) {
+        if (m->state != CONSUL_CURRENT)
+            log_event(LOG_LEVEL_INFO, was_failing ? "import_resumed" : "imported", "source", "consul", NULL);
+        m->has_listing = true;
+        if (m->has_changes)
+            registry_set_tag_lender(m->registry, lend_tags, m, m->deps.time->now_ms);
+        m->has_changes = false;
+        set_state(m, CONSUL_CURRENT);
+    } else if (!was_failing) {
+        log_event(LOG_LEVEL_WARN, "import_stalled", "source", "consul", "reason", error, "impact",
+                  "imported instances stay while their ports are open, but are not updated", NULL);
+        set_state(m, CONSUL_UNKNOWN);
+        m->stall_ms = m->deps.time->mono_ms + STALL_MS;
+    }
+}
+
+static void stop(void *self)
+{
+    struct consul_import *m = self;
+    consul_watch_free(m->watch);
+    m->watch = NULL;
+    reconciler_stop(&m->reconciler);
+    if (m->source != NULL)
+        registry_set_tag_lender(m->registry, NULL, NULL, m->deps.time->now_ms);
+    consul_source_free(m->source);
+    m->source = NULL;
+    m->reconciler.import = NULL;
+    buf_fini(&m->digest);
+}
+
+/* Starts, restarts or ends the import. The keys outlast a reload. Returns 0 or ERR_NOMEM. */
+static int follow(struct consul_import *m, const struct module_settings *settings)
+{
+    const struct consul_files *files = settings->files;
+    const char *url = consul_config(settings->config)->import;
+    if (url == NULL) {
+        stop(m);
+        set_state(m, CONSUL_OFF);
+        if (m->deps.nodes != NULL)
+            digest_write(settings->config, settings->config, &m->digest);
+        m->has_listing = m->has_changes = false;
+        m->error[0] = '\0';
+        return 0;
+    }
+    if (m->source == NULL) {
+        const struct import_sink sink = {m, on_add, on_withdraw, on_skipped, on_wake};
+        int rc = consul_source_new(&sink, core_deps(m->deps.core)->publisher, random_u64(), &m->source);
+        if (rc != 0)
+            return rc;
+        m->reconciler.import = consul_source_import(m->source);
+        set_state(m, CONSUL_UNKNOWN);
+        registry_set_tag_lender(m->registry, lend_tags, m, m->deps.time->now_ms);
+    }
+    const struct consul_watch_options o = {.loop = m->deps.loop,
+                                           .source = m->source,
+                                           .url = url,
+                                           .token = files->token,
+                                           .trust = files->trust,
+                                           .done = on_done,
+                                           .arg = m};
+    consul_watch_free(m->watch);
+    m->watch = NULL;
+    return consul_watch_new(&o, &m->watch);
+}
+
+/* ── module ── */
+
+static int load(struct config *c, void **out, struct err *e)
+{
+    const struct config_consul *o = consul_config(c);
+    if (o->import == NULL)
+        return 0;
+    struct consul_files *files = *out = calloc(1, sizeof(*files));
+    if (files == NULL)
+        return err_set_code(e, ERR_NOMEM);
+    int rc = password_load(o->token_file, "[consul] token_file", &files->token, e);
+    if (rc != 0 || !ascii_has_prefix(o->import, "https://"))
+        return rc;
+    return tls_new(&(struct tls_files){.ca = o->ca_file}, &files->trust, e);
+}
+
+static void unload(void *loaded)
+{
+    struct consul_files *files = loaded;
+    if (files == NULL)
+        return;
+    secret_free(files->token);
+    tls_free(files->trust);
+    free(files);
+}
+
+int consul_module_start(struct consul_import *m, const struct consul_module_deps *deps,
+                        const struct module_settings *settings, struct err *e)
+{
+    m->deps = *deps;
+    m->registry = core_deps(deps->core)->registry;
+    m->reconciler = (struct reconciler){.core = deps->core,
+                                        .main_loop = deps->main_loop,
+                                        .time = deps->time,
+                                        .marker = META_CONSUL_IMPORT,
+                                        .amend = amend,
+                                        .arg = m};
+    reconciler_init(&m->reconciler);
+    /* Startup waits only if nothing has kept the instances, and if no other module ends that wait. */
+    bool is_stored = deps->nodes != NULL || core_deps(deps->core)->store_vtable->is_durable;
+    bool is_first_process = deps->lifecycle->upgrade == UPGRADE_NONE;
+    bool has_import = consul_config(settings->config)->import != NULL;
+    if (has_import && !is_stored && is_first_process && etcd_config(settings->config)->n_import == 0)
+        m->startup_ms = deps->time->mono_ms + STARTUP_MS;
+    return follow(m, settings);
+}
+
+static void reloaded(void *self, const struct module_settings *settings)
+{
+    if (follow(self, settings) != 0)
+        on_done(self, err_string(ERR_NOMEM));
+}
+
+static void tick(struct consul_import *m)
+{
+    uint64_t now_ms = m->deps.time->mono_ms;
+    if (now_ms >= m->stall_ms)
+        set_state(m, CONSUL_STALLED);
+    if (m->source != NULL)
+        import_tick(consul_source_import(m->source), now_ms);
+    reconciler_tick(&m->reconciler, may_write(m));
+}
+
+static void finish_startup_if_due(struct consul_import *m)
+{
+    bool is_imported = m->has_listing && m->reconciler.is_active && core_is_idle(m->deps.core) &&
+                       list_is_empty(&m->reconciler.pending);
+    if (!is_imported && m->error[0] == '\0' && m->deps.time->mono_ms < m->startup_ms)
+        return;
+    m->startup_ms = 0;
+    m->deps.daemon.emit(m->deps.daemon.arg, MODULE_SYNCED);
+    answer_db_set_view(m->deps.answer_db, VIEW_CURRENT);
+}
+
+static void check_self(struct consul_import *m)
+{
+    struct condition c = {.subject = "Consul import",
+                          .severity = SEVERITY_CRITICAL,
+                          .is_cluster_wide = true,
+                          .is_removed = m->state == CONSUL_OFF};
+    if (m->state == CONSUL_STALLED)
+        c.reason = m->error;
+    alerting_report(m->deps.alerting, &c);
+}
+
+static void on_event(void *self, enum module_event event)
+{
+    struct consul_import *m = self;
+    if (event == MODULE_BEFORE_CORE)
+        tick(m);
+    else if (event == MODULE_AFTER_CORE && m->startup_ms != 0)
+        finish_startup_if_due(m);
+    else if (event == MODULE_SELF_CHECK)
+        check_self(m);
+}
+
+static uint64_t next_ms(const void *self)
+{
+    const struct consul_import *m = self;
+    uint64_t due_ms = clock_earlier(m->stall_ms, reconciler_next_ms(&m->reconciler));
+    if (m->source != NULL)
+        due_ms = clock_earlier(due_ms, import_next_ms(m->reconciler.import));
+    if (m->startup_ms != 0)
+        due_ms = clock_earlier(due_ms, m->startup_ms);
+    return due_ms;
+}
+
+static void status(const void *self, struct module_status *out)
+{
+    if (((const struct consul_import *)self)->startup_ms != 0) {
+        out->not_ready = "the initial import from Consul has not finished yet";
+        out->is_syncing = true;
+    }
+}
+
+struct consul_values {
+    struct import_counts counts;
+    bool is_failing;
+    const char *error;
+};
+
+#define AT(member) METRIC_MEMBER(struct consul_values, member)
+static const struct metric rows[] = {
+    {"consul_import_instances", "rollcall_consul_import_instances",
+     "Instances that Consul lists, including those that are also registered here.", AT(counts.instances)},
+    {"consul_import_skipped", "rollcall_consul_import_skipped_total",
+     "Consul's instances that could not be served completely.", AT(counts.skipped)},
+    {"consul_import_failing", "rollcall_consul_import_failing", "1 while Consul cannot be read, otherwise 0.",
+     AT(is_failing)},
+    {"consul_import_stalled", NULL, "Reason why Consul cannot be read, or empty.", AT(error)},
+};
+const struct metric_table consul_metrics = METRIC_TABLE(INFO_IMPORT, rows);
+
+static void collect(const void *self, struct metric_sink *sink)
+{
+    const struct consul_import *m = self;
+    struct consul_values v = {.is_failing = m->error[0] != '\0', .error = m->error};
+    if (m->source != NULL)
+        import_counts(m->reconciler.import, &v.counts);
+    metrics_emit(sink, &consul_metrics, &v);
+}
+
+const struct module consul_module = {
+    .size = sizeof(struct consul_import),
+    .load = load,
+    .unload = unload,
+    .reloaded = reloaded,
+    .on_event = on_event,
+    .on_change = on_change,
+    .next_ms = next_ms,
+    .status = status,
+    .collect = collect,
+    .stop = stop,
+};

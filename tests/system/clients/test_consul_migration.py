@@ -1,0 +1,168 @@
+"""The migration guide and [consul] import with real Consul. `make check-interop` runs these tests."""
+
+import contextlib
+import json
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+
+from certificates import reload, write_secret
+from guide import Guide, Terminal
+from hosts import Namespace
+from http_client import http_request
+from tools import Tool
+from waiting import TIMEOUT_S, wait_until
+
+pytestmark = pytest.mark.interop
+
+# Every request resolves a name and fetches a page. With the file `all`, it also requires all ten addresses.
+TRAFFIC = """
+import http.client, os, socket, time
+while not os.path.exists("stop"):
+    needs_all = os.path.exists("all")
+    for name, n in ("web", 10), ("v1.web", 10), ("primary.db", 1):
+        try:
+            found = socket.getaddrinfo(name + ".service.consul", 8080, socket.AF_INET, socket.SOCK_STREAM)
+            assert len(found) == n or not needs_all, found
+            connection = http.client.HTTPConnection(*found[0][4], timeout=30)
+            connection.request("GET", "/")
+            assert connection.getresponse().status == 200
+            print("ok", flush=True)
+        except Exception as error:
+            print("failed", name, repr(error), flush=True)
+    time.sleep(0.005)
+print("stopped")
+"""
+
+
+def define(terminal, stem, name, address, tag):
+    check = {"http": f"http://{address}:8080/", "interval": "1s"}
+    service = {"name": name, "id": stem, "address": address, "port": 8080, "tags": [tag], "check": check}
+    terminal.run(f"install -D -m 0644 /dev/stdin /etc/consul.d/{stem}.json <<<'{json.dumps({'service': service})}'")
+
+
+def test_guide_loses_no_request(tmp_path):
+    with contextlib.closing(Terminal(tmp_path)) as t:
+        def more_traffic():
+            n = (tmp_path / "traffic.log").read_text().count("\n")
+            wait_until(lambda: (tmp_path / "traffic.log").read_text().count("\n") > n + 60, what="requests")
+
+        def wait_sources(name, n_imported, n_own):
+            t.wait(f"rollcall ls {name} >ls; grep -c 'passing.*Consul node' ls; grep -c 'passing.*json' ls; true",
+                   f"{n_imported} {n_own}")
+
+        t.install()
+        guide = Guide("docs/migrating-from-consul.md", t)
+        t.run(f"ln -s {Tool('consul').program} /usr/local/bin/consul")
+        t.run("mkdir site && { python3 -m http.server --directory site 8080 2>/dev/null & }")
+        moves = [(f"web{i}", "web", f"10.77.0.{10 + i}", "v1") for i in range(10)]
+        moves.append(("db", "db", "10.77.0.9", "primary"))
+        for move in moves:
+            define(t, *move)
+        # Consul starts as the host's name server.
+        t.run("""consul agent -dev -config-dir /etc/consul.d -dns-port 53 -hcl 'addresses { dns = "127.0.0.99" }' """
+              ">consul.log & consul=$!")
+        t.wait("dig +tcp +short web.service.consul primary.db.service.consul | wc -l", "11")
+        t.write("traffic.py", TRAFFIC)
+        t.run("touch traffic.log; python3 traffic.py >traffic.log &")
+        more_traffic()
+
+        t.write("/etc/rollcall/conf.d/consul.conf", guide.take("[dns]"))
+        t.write("/etc/rollcall/rollcalld.conf", "[registry]\nservices_dir =")  # The agent reads the files.
+        t.start_server()
+        guide.run("dig")
+        wait_sources("web", 10, 0)
+        t.run("echo nameserver 127.0.0.1 >/etc/resolv.conf && touch all")
+        more_traffic()
+
+        t.run("rollcall agent --engine none 2>agent.log &")
+        copy, dry_run, _, take_out, reload_consul = map(
+            guide.take, ("sudo cp", "sudo rollcall agent", "rollcall ls", "sudo mv", "consul reload"))
+        for n, (stem, name, *_) in enumerate(moves, 1):
+            t.run(copy.replace("web.json", f"{stem}.json"))
+            t.run(dry_run)
+            wait_sources(name, *((10 - n, n) if name == "web" else (0, 1)))
+            t.run(take_out.replace("web.json", f"{stem}.json"))
+            t.run(reload_consul)
+            more_traffic()
+        guide.finish()
+        t.run("wait $consul")
+        more_traffic()
+        t.wait("! rollcall ls | grep consul")
+        assert "Consul" not in t.directory.joinpath("rollcalld.log").read_text().replace("Consul node", "")
+
+        t.run("touch stop")
+        t.wait("tail -1 traffic.log", "stopped")
+        lines = (tmp_path / "traffic.log").read_text().splitlines()
+        print(len(lines), "requests")
+        assert [line for line in lines[:-1] if line != "ok"] == []
+
+
+@pytest.fixture
+def consul(tmp_path):
+    """Enters a network namespace. Yields a function that starts Consul there, after it has killed the previous one."""
+    running = []
+
+    def start(*args):
+        stop()
+        with (tmp_path / "consul.log").open("a") as log:
+            running.append(subprocess.Popen([Tool("consul").program, "agent", "-bind", "127.0.0.1", *args], stdout=log))
+
+    def stop():
+        while running:
+            running[0].kill()
+            running.pop().wait(TIMEOUT_S)
+
+    with contextlib.closing(Namespace()) as namespace, namespace:
+        namespace.run("ip", "link", "set", "lo", "up")
+        yield start
+        stop()
+
+
+def put(path, body=None):
+    def succeeds():
+        with contextlib.suppress(ConnectionError):
+            return http_request(SimpleNamespace(http="127.0.0.1:8500"), "PUT", path, json.dumps(body), "root")[0] == 200
+        return False
+    wait_until(succeeds, what=path)
+
+
+def test_behaviour_of_consul(consul, server, tmp_path):
+    def wait_addresses(name, expected):
+        wait_until(lambda: s.query_records(s.name(name), "A") == expected, what=f"{name} is {expected}")
+
+    def wait_stall(reason):
+        wait_until(lambda: reason in s.call("INFO", "import")["consul_import_stalled"], what=reason)
+
+    consul("-dev", "-hcl", 'primary_datacenter = "dc1" acl { enabled = true, default_policy = "deny", '
+           'tokens { master = "root", agent = "root" } }')
+    put("/v1/agent/service/register?token=root", {"Name": "Web", "ID": "web_1", "Tags": ["v1"], "Meta": {"k": "v"},
+                                                  "Weights": {"Passing": 5, "Warning": 0}})
+    put("/v1/catalog/register", {"Node": "far", "Address": "localhost", "Service": {"Service": "named"}})
+    config = "[consul]\nimport = http://127.0.0.1:8500\n"
+    s = server(config=config)
+    wait_stall("lists no service")
+    s.write("rollcalld.conf", f"{config}token_file = {write_secret(tmp_path / 'token', 'root')}\n")
+    reload(s)
+    for name in "v1.web", "consul", "named":
+        wait_addresses(name, ["127.0.0.1"])
+    service = json.loads(http_request(s, "GET", "/v1/health/service/web")[2])[0]["Service"]
+    assert (service["ID"], service["Meta"], service["Weights"]) == ("web_1", {"k": "v"}, {"Passing": 5, "Warning": 0})
+    for path in "/v1/agent/service/maintenance/web_1", "/v1/agent/maintenance":
+        put(f"{path}?enable=true")
+        wait_addresses("web", [])
+        put(f"{path}?enable=false")
+        wait_addresses("web", ["127.0.0.1"])
+
+    write_secret(tmp_path / "token", "unknown")
+    reload(s)
+    wait_stall("denies the token")
+    consul("-server", "-bootstrap-expect", "3", "-data-dir", str(tmp_path / "data"))
+    wait_stall("no leader")
+    wait_addresses("web", ["127.0.0.1"])
+
+    consul("-dev")  # Its index starts over.
+    put("/v1/agent/service/register", {"Name": "new"})
+    wait_addresses("new", ["127.0.0.1"])
+    wait_addresses("web", [])

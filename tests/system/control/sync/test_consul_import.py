@@ -1,0 +1,307 @@
+"""[consul] import with a fake Consul: the union of both registries, instances in both, and outages."""
+
+import json
+import socket
+import ssl
+
+import pytest
+import redis
+
+from certificates import Authority, reload, write_secret
+from fake_consul import FakeConsul
+from http_client import http_request, metrics, register
+from listing import alerts, listed
+from ports import free_port
+from rollcall_server import ServerError
+from steady_load import SteadyLoad
+from waiting import stays, wait_until
+
+SQLITE = {"store.type": "sqlite", "store.path": "{directory}/registry.db"}
+TOKEN = "5ec7e7-70ken"
+
+
+@pytest.fixture
+def consul():
+    fake = FakeConsul()
+    yield fake
+    fake.close()
+
+
+@pytest.fixture
+def importer(server, consul):
+    def make(config="", options=None, **kw):
+        options = {"health.allow": "127.0.0.0/8", **(options or {})}  # An outage must not probe the sample addresses.
+        return server(config=f"[consul]\nimport = {consul.url}\n{config}", options=options, **kw)
+    return make
+
+
+def addresses(s, name):
+    return sorted(s.query_records(s.name(name), "A"))
+
+
+def wait_addresses(s, name, expected):
+    wait_until(lambda: addresses(s, name) == expected, what=f"{name} is {expected}")
+
+
+def wait_sources(s, service, expected):
+    wait_until(lambda: sorted(row.get("source") or "ours" for row in listed(s, service)) == expected,
+               what=f"{service} has instances from {expected}")
+
+
+def catch_up(s, consul):
+    """Returns once the server has applied all earlier changes in Consul."""
+    name = f"mark{consul.index}"
+    consul.add(name, "10.8.8.8", node="server")
+    wait_addresses(s, name, ["10.8.8.8"])
+
+
+def stall_reason(s):
+    return s.call("INFO", "import")["consul_import_stalled"]
+
+
+def test_names_and_http_give_the_union(importer, consul):
+    consul.add("Web", "10.0.0.1", id="web_1", Tags=["v1"], Meta={"k": "v", "consul-result-1": "critical"},
+               Weights={"Passing": 5, "Warning": 2})
+    consul.add("db", "", 5432, Tags=["primary"])
+    consul.add("vault", "vault.service.local")
+    consul.add("alias", "db.service.local")
+    s = importer()
+    assert addresses(s, "v1.web") == ["10.0.0.1"], "startup waits for the first listing"
+    assert addresses(s, "primary.db") == addresses(s, "vault") == ["127.0.0.100"]
+    wait_addresses(s, "alias", ["127.0.0.100"])
+    s.call("REGISTER", "web", "10.0.0.2", 80)
+    assert addresses(s, "web") == ["10.0.0.1", "10.0.0.2"]
+    theirs, _ = json.loads(http_request(s, "GET", "/v1/health/service/web?passing")[2])
+    assert (theirs["Node"]["Node"], theirs["Node"]["Address"]) == ("app1", "127.0.0.100")
+    assert [theirs["Service"][key] for key in ("ID", "Tags", "Meta", "Weights")] == \
+        ["web_1", ["v1"], {"k": "v"}, {"Passing": 5, "Warning": 2}]
+    assert "Consul node app1" in s.cli("ls", "web").stdout
+    assert "Consul node app1" in s.cli("explain", "web").stdout
+    assert metrics(s)["rollcall_consul_import_instances"] == 5
+    assert "10.0.0.1" not in s.cli("export", "--format", "services").stdout
+    consul.remove("web_1")
+    wait_addresses(s, "web", ["10.0.0.2"])
+    assert {request[:2] for request in consul.requests} == {("GET", "/v1/internal/ui/nodes")}
+
+
+def test_health_is_consuls_and_raises_no_alert(importer, consul):
+    consul.add("web", "127.0.0.2", 1, id="a", status="warning")
+    s = importer("[service web]\ncheck = tcp:// interval=100ms fall=1\n", {"registry.allow_permanent": "no"})
+    assert addresses(s, "web") == ["127.0.0.2"]
+    for check, service in ("serfHealth", ""), ("_service_maintenance:a", "a"):
+        consul.check(check, "critical", service=service)
+        wait_addresses(s, "web", [])
+        assert f"Consul's check {check} is critical" in s.cli("explain", "web", check=False).stdout
+        consul.check(check, "passing", service=service)
+        wait_addresses(s, "web", ["127.0.0.2"])
+    assert alerts(s, "web") == []
+    assert s.call("INFO", "health")["probes_started"] == 0
+
+
+def test_invalid_entries_are_skipped_and_reported_once(importer, consul):
+    consul.add("we b", "10.0.0.1")
+    consul.add("web", "/run/web.sock")
+    consul.add("web", "10.0.0.2", 70000)
+    consul.add("web", "10.0.0.3")
+    s = importer()
+    consul.add("web", "10.0.0.4")
+    wait_addresses(s, "web", ["10.0.0.3", "10.0.0.4"])
+    assert len(s.wait_log("import_skipped")) == 3 == metrics(s)["rollcall_consul_import_skipped_total"]
+
+
+def test_clients_cannot_remove_or_forge_an_imported_instance(importer, consul):
+    consul.add("web", "10.0.0.1")
+    s = importer()
+    s.call("DEREGISTER", "web", listed(s, "web")[0]["id"])
+    wait_addresses(s, "web", ["10.0.0.1"])
+    with pytest.raises(redis.ResponseError, match="reserved"):
+        s.call("REGISTER", "web", "10.0.0.2", 80, "META", "consul-import", "yes")
+
+
+def test_ours_decides_once_its_checks_have_reported(importer, consul):
+    consul.add("web", "10.0.0.1", id="a", Tags=["theirs", "both", "not, a name"])
+    s = importer()
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "x", "TAG", "ours", "TAG", "both", "CHECK", "ttl 1h")
+    catch_up(s, consul)
+    assert addresses(s, "web") == ["10.0.0.1"]
+    s.call("REPORT", "web", "x", "passing")
+    wait_sources(s, "web", ["ours"])
+    assert listed(s, "web")[0]["tags"] == ["ours", "both", "theirs"]
+    assert addresses(s, "theirs.web") == addresses(s, "ours.web") == ["10.0.0.1"]
+
+    consul.add("web", "10.0.0.1", id="a", Tags=["new"], status="critical")
+    wait_addresses(s, "new.web", ["10.0.0.1"])
+    assert addresses(s, "theirs.web") == []
+
+    consul.add("web", "10.0.0.1", id="a")
+    for command in ("REPORT", "web", "x", "critical"), ("DRAIN", "web", "x"):
+        s.call(*command)
+        catch_up(s, consul)
+        assert addresses(s, "web") == []
+    s.call("DEREGISTER", "web", "x")
+    wait_addresses(s, "web", ["10.0.0.1"])
+
+
+@pytest.mark.parametrize("check", [{}, {"Status": "critical"}])
+def test_consul_client_moves_without_a_gap(importer, consul, check):
+    consul.add("web", "10.0.0.1", id="a")
+    s = importer()
+    assert register(s, "web", ID="a", Check={"TTL": "1h", **check}) == 200
+    catch_up(s, consul)
+    assert addresses(s, "web") == ["10.0.0.1"]
+    assert http_request(s, "PUT", "/v1/agent/check/pass/service:a")[0] == 200
+    wait_sources(s, "web", ["ours"])
+
+
+def test_file_borrows_tags_except_those_of_its_checks(importer, consul, tmp_path):
+    definition = {"name": "db", "address": "10.0.0.1", "port": 80, "checks": ["ttl 1h tag=primary"]}
+    (tmp_path / "db.json").write_text(json.dumps({"service": definition}))
+    s = importer(options={"registry.services_dir": tmp_path})
+    consul.add("db", "10.0.0.1", Tags=["primary", "eu"])
+    wait_addresses(s, "eu.db", ["10.0.0.1"])
+    assert addresses(s, "primary.db") == []
+    assert len(listed(s, "db")) == 1
+
+
+def test_outage_is_treated_like_silent_hosts(importer, consul):
+    with socket.create_server(("0.0.0.0", 0)) as listener, socket.create_server(("127.0.0.3", 0)) as stopping:
+        port = listener.getsockname()[1]
+        consul.add("web", "127.0.0.2", port)
+        consul.add("web", "127.0.0.3", stopping.getsockname()[1])
+        consul.add("web", "127.0.0.4", port, status="critical")
+        consul.add("web", "127.0.0.5", port)
+        consul.add("web", "127.0.0.6", 1)
+        consul.add("local", "127.0.0.8", 1, node="remote")
+        consul.add("portless", "127.0.0.7", 0)
+        s = importer(options=SQLITE)
+        s.call("REGISTER", "web", "127.0.0.5", port, "ID", "x")
+        wait_sources(s, "web", ["Consul node app1"] * 4 + ["ours"])
+        consul.fail()
+        wait_until(lambda: stall_reason(s))
+        s.call("DEREGISTER", "web", "x")
+        s.restart()
+        assert addresses(s, "web") == ["127.0.0.2", "127.0.0.3", "127.0.0.6"]
+
+        wait_addresses(s, "web", ["127.0.0.2", "127.0.0.3"])
+        assert "Consul import" in s.cli("alerts", check=False).stdout
+        assert "from Consul is stalled: Consul responds with HTTP status 500" in s.cli("doctor", check=False).stdout
+        assert "Consul is unavailable" in s.cli("ls", "web").stdout
+        assert "Consul is unavailable" in s.cli("explain", "web").stdout
+        stopping.close()
+        wait_addresses(s, "web", ["127.0.0.2"])
+        assert addresses(s, "portless") == ["127.0.0.7"]
+        assert addresses(s, "local") == ["127.0.0.8"], "this host cannot judge another's loopback address"
+        assert alerts(s, "web") == []
+
+        consul.recover()
+        wait_addresses(s, "web", ["127.0.0.2", "127.0.0.3", "127.0.0.5", "127.0.0.6"])
+        wait_until(lambda: "Consul import" not in s.cli("alerts", check=False).stdout, what="the alert is resolved")
+        wait_until(lambda: not any(row.get("silent") for row in listed(s, "web")), what="the probes end")
+
+
+def test_bad_responses_remove_nothing(importer, consul, tmp_path):
+    consul.add("web", "10.0.0.1")
+    write_secret(tmp_path / "token", TOKEN + "\n")
+    s = importer(f"token_file = {tmp_path}/token\n")
+    server_only = json.dumps([consul.nodes["server"]]).encode()
+    for reply, reason in (
+            ((403, {}, TOKEN.encode()), "denies the token"),
+            ((200, {}, b"[]"), "lists no service"),
+            ((200, {"X-Consul-Knownleader": "false"}, server_only), "no leader"),
+            ((200, {}, server_only[:-1]), "not a list"),
+            ((302, {"Location": consul.url + "/elsewhere"}, b""), "status 302"),
+            ((200, {}, b'[{"a":' + b"[" * 1000000), "node is too large"),
+            ((200, {}, b'[{"Node": "a", "Services": 1}, {"a": tru}]'), "lists no service"),
+            ((200, {}, b"[" + b" " * (65 << 20)), "response is too large")):
+        consul.fail(*reply)
+        wait_until(lambda r=reason: r in stall_reason(s), what=reason)
+        assert addresses(s, "web") == ["10.0.0.1"]
+        consul.recover()
+        wait_until(lambda: not stall_reason(s), what="the import resumes")
+    assert {request[2] for request in consul.requests} == {TOKEN}
+    assert TOKEN not in s.log() + s.cli("status").stdout + s.cli("config", "show", check=False).stdout
+
+
+def test_import_may_be_a_shared_setting(server, consul):
+    s = server(options=SQLITE)
+    s.cli("config", "apply", "-", stdin=f"[consul]\nimport = {consul.url}\n")
+    wait_addresses(s, "consul", ["10.9.9.9"])
+
+
+def test_token_in_the_url_is_rejected(server):
+    with pytest.raises(ServerError, match="put the token in token_file") as error:
+        server(config=f"[consul]\nimport = http://127.0.0.1:8500/?token={TOKEN}\n")
+    assert TOKEN not in str(error.value)
+
+
+def test_own_api_is_not_imported(server):
+    address = f"127.0.0.1:{free_port()}"
+    s = server(http=address, options={"consul.import": f"http://{address}"})
+    wait_until(lambda: "not Consul" in stall_reason(s))
+
+
+def test_certificate_is_verified(server, tmp_path):
+    authority = Authority(tmp_path, "ca")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(*authority.issue(tmp_path / "consul"))
+    consul = FakeConsul(context)
+    try:
+        s = server(config=f"[consul]\nimport = {consul.url}\n")
+        assert "certificate" in stall_reason(s) and consul.requests == []
+        s.write("rollcalld.conf", f"[consul]\nimport = {consul.url}\nca_file = {authority.pem}\n")
+        reload(s)
+        wait_addresses(s, "consul", ["10.9.9.9"])
+    finally:
+        consul.close()
+
+
+@pytest.mark.parametrize("apply", [reload, lambda s: s.restart()], ids=["reload", "restart"])
+def test_adding_and_removing_the_option(server, consul, apply):
+    consul.add("web", "10.0.0.1")
+    consul.add("web", "10.0.0.2", Tags=["theirs"])
+    s = server(config="", options=SQLITE)
+    s.call("REGISTER", "web", "10.0.0.2", 80)
+    for config, web, theirs in (f"[consul]\nimport = {consul.url}/\n", ["10.0.0.1"], ["10.0.0.2"]), ("", [], []):
+        s.write("rollcalld.conf", config)
+        apply(s)
+        wait_addresses(s, "web", [*web, "10.0.0.2"])
+        wait_addresses(s, "theirs.web", theirs)
+
+
+def test_upgrade_keeps_serving_and_following(importer, consul):
+    consul.add("web", "10.0.0.1")
+    s = importer(**{what: f"127.0.0.1:{free_port()}" for what in ("dns", "registry", "http")})
+    with SteadyLoad(s, "web.service.local") as load:
+        s.replace()
+        load.more(200)
+    assert (load.lost, load.wrong) == (0, 0)
+    catch_up(s, consul)
+
+
+def test_cluster(cluster, consul):
+    """All nodes agree, also on borrowed tags, and a leader without the option removes nothing."""
+    consul.add("web", "10.0.0.1", id="a")
+    consul.add("web", "10.0.0.2", id="b", Tags=["theirs"])
+    config = f"[consul]\nimport = {consul.url}\n"
+    c = cluster(nodes=0)
+    first = c.add_leader("n0", config=config)
+    second = c.add("n1", config=config)
+    second.call("REGISTER", "web", "10.0.0.2", 80)
+    for node in c:
+        wait_sources(node, "web", ["Consul node app1", "ours"])
+    c.wait_answer("theirs.web", ["10.0.0.2"])
+    consul.add("web", "10.0.0.2", id="b", Tags=["new"])
+    c.wait_answer("new.web", ["10.0.0.2"])
+
+    first.stop()
+    consul.add("web", "10.0.0.3", id="a")
+    c.wait_answer("web", ["10.0.0.2", "10.0.0.3"])
+
+    first.write("rollcalld.conf", "")
+    first.start()
+    second.stop()
+    wait_until(lambda: first.call("INFO", "cluster")["leader"] == "n0", what="the node without the option leads")
+    stays(lambda: addresses(first, "web") == ["10.0.0.2", "10.0.0.3"], 1)
+    second.write("rollcalld.conf", "")
+    second.start()
+    c.wait_answer("web", ["10.0.0.2"])
