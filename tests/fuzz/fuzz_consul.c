@@ -47,8 +47,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     static struct dns_fixture fixture;
     static const struct import_sink sink = {NULL, on_add, on_withdraw, on_report, on_wake};
     struct consul_source *source;
-    if (fixture.publisher == NULL)
-        dns_fixture_init(&fixture, &(struct dns_fixture_options){0});
+    dns_fixture_init(&fixture, &(struct dns_fixture_options){0});
     must(consul_source_new(&sink, fixture.publisher, 1, &source) == 0);
     for (size_t at = 0; at < size;) {
         size_t len = strnlen((const char *)data + at, size - at);
@@ -56,5 +55,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         at += len + 1;
     }
     consul_source_free(source);
+    dns_fixture_fini(&fixture);
     return 0;
 }

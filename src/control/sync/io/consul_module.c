@@ -192,8 +192,10 @@ static bool may_write(struct consul_import *m)
         return false;
     if (!nodes_may_use(nodes, FEATURE_CONSUL_IMPORT))
         return false;
+    if (nodes == NULL || m->state != CONSUL_OFF)
+        return true;
     /* A leader that merely lacks the option must not remove the instances. */
-    return nodes == NULL || m->state != CONSUL_OFF || m->reconciler.is_active || !nodes_disagree(m);
+    return m->reconciler.is_active || !nodes_disagree(m);
 }
 
 /* ── following Consul ── */
@@ -365,8 +367,8 @@ static void tick(struct consul_import *m)
 
 static void finish_startup_if_due(struct consul_import *m)
 {
-    bool is_imported = m->has_listing && m->reconciler.is_active && core_is_idle(m->deps.core) &&
-                       list_is_empty(&m->reconciler.pending);
+    bool is_reconciled = m->reconciler.is_active && list_is_empty(&m->reconciler.pending);
+    bool is_imported = m->has_listing && is_reconciled && core_is_idle(m->deps.core);
     if (!is_imported && m->error[0] == '\0' && m->deps.time->mono_ms < m->startup_ms)
         return;
     m->startup_ms = 0;
