@@ -64,7 +64,9 @@ static void write_addresses(struct format_run *f, const char *owner, struct zone
     char(*addresses)[ADDRESS_TEXT_MAX] = xcalloc(g.n, sizeof(*addresses));
     size_t n_addresses = 0;
     for (const struct zone_member *m = g.members; m < g.members + g.n; m++) {
-        if ((m->records & required) == 0)
+        /* BIND rejects address records for a tag such as _mongodb._tcp. */
+        bool is_srv_only = m->original != NULL && !tag_is_plain_name(m->original);
+        if ((m->records & required) == 0 || is_srv_only)
             continue;
         char *next = addresses[n_addresses];
         const char *address = is_v6 ? format_v6(m->instance->spec, next) : format_v4(m->instance->spec, next);

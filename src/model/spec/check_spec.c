@@ -166,7 +166,7 @@ static const struct option_row {
     {"remove", 0, VALUE_DURATION, "a duration from 1s to 49d", 1000, CHECK_REMOVE_MAX_MS, MEMBER(remove_ms)},
     {"initial", 0, VALUE_WORD, "passing, warning or critical", MEMBER(initial),
      .words = {"passing", "warning", "critical"}},
-    {"tag", 0, VALUE_STRING, "a tag that is valid in a DNS name, such as primary", .is_valid = tag_is_name},
+    {"tag", 0, VALUE_STRING, "a tag that is valid in a DNS name, such as primary", .is_valid = tag_is_plain_name},
     {"mode", 0, VALUE_WORD, "consul", MEMBER(is_consul), .words = {"consul"}},
 };
 #define N_OPTIONS ARRAY_LEN(option_rows)

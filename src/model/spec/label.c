@@ -119,24 +119,51 @@ int region_name_check(const char *name, struct err *e)
                    name, REGION_NAME_MAX);
 }
 
+/* Returns whether the first `len` bytes of `label` may stand between the dots of a tag that DNS serves. */
+static bool is_tag_part(const char *label, size_t len)
+{
+    if (len == 0 || len > LABEL_MAX)
+        return false;
+    for (size_t i = 0; i < len; i++) {
+        bool is_inside = i > 0 && i + 1 < len;
+        bool is_symbol = strchr("-" TAG_SYMBOLS, label[i]) != NULL;
+        if (!ascii_is_alnum(label[i]) && label[i] != '_' && !(is_inside && is_symbol))
+            return false;
+    }
+    return true;
+}
+
 bool tag_is_name(const char *tag)
 {
-    char label[LABEL_MAX + 1];
-    unsigned n_labels = 0;
-    for (const char *at = tag;; at++) {
-        size_t len = strcspn(at, ".");
-        size_t total_len = (size_t)(at - tag) + len;
-        n_labels++;
-        if (len > LABEL_MAX || total_len > TAG_NAME_MAX || n_labels > TAG_LABELS_MAX)
+    if (strnlen(tag, TAG_NAME_MAX + 1) > TAG_NAME_MAX)
+        return false;
+    const char *label = tag;
+    for (unsigned n_labels = 1; n_labels <= TAG_LABELS_MAX; n_labels++) {
+        size_t len = strcspn(label, ".");
+        if (!is_tag_part(label, len))
             return false;
-        memcpy(label, at, len);
-        label[len] = '\0';
-        at += len;
-        if (!is_name(label, LABEL_MAX, "-_" TAG_SYMBOLS))
-            return false;
-        if (*at == '\0')
-            return true;
+        if (label[len] == '\0') /* _PORT._tcp.peers belongs to a named port. */
+            return tag[0] != '_' || !label_is_first(LABEL_PEERS, label);
+        label += len + 1;
     }
+    return false;
+}
+
+bool tag_is_plain_name(const char *tag)
+{
+    if (!tag_is_name(tag))
+        return false;
+    bool has_outer_underscore = tag[0] == '_' || tag[strlen(tag) - 1] == '_';
+    return !has_outer_underscore && strstr(tag, "._") == NULL && strstr(tag, "_.") == NULL;
+}
+
+char *tag_fold(const char *tag, char *out)
+{
+    label_fold(tag, out);
+    for (size_t i = 0; tag[i] != '\0'; i++)
+        if (tag[i] == '_' && (i == 0 || tag[i - 1] == '.'))
+            out[i] = '_';
+    return out;
 }
 
 bool tag_is_label(const char *tag)

@@ -2,6 +2,7 @@
 #include "model/spec/listed_names.h"
 
 #include <stdio.h>
+#include <string.h>
 
 const char *const listed_record_names[] = {"A", "AAAA", "SRV", NULL};
 
@@ -13,6 +14,12 @@ const struct named_port *listed_port(const struct instance_spec *spec, size_t na
     return &spec->more->ports[name - first_port];
 }
 
+static char *port_label(const struct named_port *port, char out[LISTED_LABEL_SIZE])
+{
+    snprintf(out, LISTED_LABEL_SIZE, "_%s.%s", port->name, port->is_udp ? "_udp" : "_tcp");
+    return out;
+}
+
 bool listed_label(const struct instance_spec *spec, size_t name, char out[LISTED_LABEL_SIZE])
 {
     out[0] = '\0';
@@ -20,7 +27,7 @@ bool listed_label(const struct instance_spec *spec, size_t name, char out[LISTED
         return true;
     const struct named_port *port = listed_port(spec, name);
     if (port != NULL) {
-        snprintf(out, LISTED_LABEL_SIZE, "_%s.%s", port->name, port->is_udp ? "_udp" : "_tcp");
+        port_label(port, out);
         return true;
     }
     size_t at = name - LISTED_FIRST_TAG;
@@ -28,8 +35,12 @@ bool listed_label(const struct instance_spec *spec, size_t name, char out[LISTED
     if (!tag_is_name(tag))
         return false;
     for (size_t earlier = 0; earlier < at; earlier++)
-        if (label_equal(spec->more->tags[earlier], tag))
+        if (label_equal(spec->more->tags[earlier], tag) && tag_is_name(spec->more->tags[earlier]))
             return false;
-    label_fold(tag, out);
+    tag_fold(tag, out);
+    char other[LISTED_LABEL_SIZE];
+    for (size_t k = 0; k < spec->n_ports && out[0] == '_'; k++)
+        if (strcmp(port_label(&spec->more->ports[k], other), out) == 0)
+            return false;
     return true;
 }

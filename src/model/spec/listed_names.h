@@ -22,7 +22,7 @@ static inline size_t listed_count(const struct instance_spec *spec)
 /* Returns the named port that name number `name` stands for, or NULL for the service or a tag. */
 const struct named_port *listed_port(const struct instance_spec *spec, size_t name);
 /* Writes what stands in front of the service in the name: "", a normalized tag, or "_PORT._tcp". Returns false for a
- * tag that cannot be a DNS name or that repeats an earlier one. */
+ * tag that cannot be a DNS name or that repeats an earlier one or a named port. */
 bool listed_label(const struct instance_spec *spec, size_t name, char out[LISTED_LABEL_SIZE]);
 
 #endif

@@ -272,8 +272,13 @@ bool tag_is_label(const char *tag);
 #define TAG_LABELS_MAX 16     /* Each label needs a node in the answer database. */
 #define TAG_SYMBOLS    "=:+/" /* valid in DNS (RFC 2181 section 11), but not in host names */
 /* Returns whether a tag can be queried in DNS: it has at most TAG_NAME_MAX bytes in 1 to TAG_LABELS_MAX labels,
- * separated by dots. A label is up to 63 letters and digits, with '-', '_' and TAG_SYMBOLS allowed inside. */
+ * separated by dots. A label is up to 63 letters, digits and '_', with '-' and TAG_SYMBOLS allowed inside. */
 bool tag_is_name(const char *tag);
+/* Like tag_is_name, but no label may begin or end with '_'. Version 1.0 rejects a check with any other `tag=`. */
+bool tag_is_plain_name(const char *tag);
+/* Like label_fold, but keeps the '_' at the start of a label, as a query for _mongodb._tcp.db does. `out` must not
+ * overlap `tag`. */
+char *tag_fold(const char *tag, char *out);
 
 /* The labels that take precedence over IDs and tags in the DNS names below a service. */
 #define LABEL_ALL   "all"

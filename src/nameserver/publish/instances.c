@@ -225,7 +225,7 @@ static int visit_label(struct publisher *p, const struct name_walk *walk, enum m
     if (!tag_is_name(label))
         return 0;
     char folded[TAG_NAME_MAX + 1];
-    label_fold(label, folded);
+    tag_fold(label, folded);
     struct pub_name *n;
     if (walk->may_create) {
         n = pub_name_find_or_create(p, walk->head, kind, folded);

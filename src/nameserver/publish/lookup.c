@@ -1,6 +1,7 @@
 /* Maps a DNS name back to the service and the instances behind it, for diagnostics and reloads. */
 #include "nameserver/publish/private.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "base/text/ascii.h"
@@ -43,33 +44,29 @@ static bool is_protocol(const char *label)
 
 struct name_parts {
     const char *service; /* NULL if the name has no form that a registration produces. */
-    enum member_name_kind kind;
-    const char *label; /* NULL for NAME_SERVICE. */
+    const char *label;   /* A tag, an ID or _PORT._tcp. NULL for the service itself. */
     bool is_peers;
+    bool may_be_port; /* The label stands where that of a named port does. */
 };
 
 /* Removes the label from the start of NAME or TAG.NAME. Returns false if the text has another form. */
 static bool skip_label(char **text, const char *label)
 {
     char *dot = strchr(*text, '.');
-    if (dot == NULL || dot[1] == '_' || !label_is_first(label, *text))
+    if (dot == NULL || !label_is_first(label, *text))
         return false;
     *text = dot + 1;
     return true;
 }
 
-/* Splits "_PORT._tcp" or "_PORT._tcp.peers", which stood in front of `service`. Modifies `text`. The result's `service`
- * is NULL if the text has another form. */
-static struct name_parts split_port(char *text, const char *service)
+/* Removes the last label of "_PORT._tcp.peers". Returns false if the text has another form. */
+static bool cut_port_peers(char *text)
 {
-    const char *protocol = cut_label(text);
-    bool is_peers = strcmp(protocol, LABEL_PEERS) == 0;
-    if (is_peers)
-        protocol = cut_label(text);
-    if (protocol == NULL || !is_protocol(protocol))
-        return (struct name_parts){.service = NULL};
-    enum member_name_kind kind = strcmp(protocol, "_udp") == 0 ? NAME_UDP_PORT : NAME_TCP_PORT;
-    return (struct name_parts){service, kind, text + 1, is_peers};
+    char *dot = strrchr(text, '.');
+    if (text[0] != '_' || dot == NULL || strcmp(dot + 1, LABEL_PEERS) != 0)
+        return false;
+    *dot = '\0';
+    return true;
 }
 
 /* Splits dotted text in one of the forms of plan_nodes (service.c) into its service and its tag, ID or port. The result
@@ -77,20 +74,33 @@ static struct name_parts split_port(char *text, const char *service)
 static struct name_parts split_text(char *text)
 {
     bool is_peers = skip_label(&text, LABEL_PEERS);
-    if (!is_peers)
-        skip_label(&text, LABEL_ALL);
+    bool has_prefix = is_peers || skip_label(&text, LABEL_ALL);
     const char *last = cut_label(text);
     if (last == NULL) /* NAME */
-        return (struct name_parts){text, NAME_SERVICE, NULL, is_peers};
-    if (text[0] != '_') /* TAG.NAME or ID.NAME */
-        return (struct name_parts){last, NAME_LABEL, text, is_peers};
-    if (strchr(text, '.') != NULL)
-        return split_port(text, last);
+        return (struct name_parts){.service = text, .is_peers = is_peers};
+    if (last[0] != '_' && has_prefix) /* all.TAG.NAME or peers.TAG.NAME */
+        return (struct name_parts){.service = last, .label = text, .is_peers = is_peers};
+    if (last[0] != '_') { /* TAG.NAME, ID.NAME, _PORT._tcp.NAME or _PORT._tcp.peers.NAME */
+        is_peers = cut_port_peers(text);
+        return (struct name_parts){.service = last, .label = text, .is_peers = is_peers, .may_be_port = true};
+    }
+    if (has_prefix || text[0] != '_' || strchr(text, '.') != NULL)
+        return (struct name_parts){.service = NULL};
     if (is_protocol(last)) /* _NAME._tcp */
-        return (struct name_parts){text + 1, NAME_SERVICE, NULL, false};
-    if (last[0] == '_') /* _NAME._TAG */
-        return (struct name_parts){text + 1, NAME_LABEL, last + 1, false};
-    return (struct name_parts){.service = NULL};
+        return (struct name_parts){.service = text + 1};
+    return (struct name_parts){.service = text + 1, .label = last + 1}; /* _NAME._TAG */
+}
+
+struct pub_name *pub_port_of_tag(const struct publisher *p, const struct pub_name *head, const char *tag)
+{
+    if (tag[0] != '_')
+        return NULL;
+    char port[DNS_NAME_MAX];
+    snprintf(port, sizeof(port), "%s", tag + 1);
+    const char *protocol = cut_label(port);
+    if (protocol == NULL || !is_protocol(protocol))
+        return NULL;
+    return pub_name_find(p, head, strcmp(protocol, "_udp") == 0 ? NAME_UDP_PORT : NAME_TCP_PORT, port);
 }
 
 /* Returns the service, tag or named port that the parts of a DNS name refer to, or NULL. */
@@ -101,7 +111,12 @@ static struct pub_name *find_parts(const struct publisher *p, struct name_parts 
     struct pub_name *head = pub_name_find(p, NULL, NAME_SERVICE, parts.service);
     if (head == NULL || parts.label == NULL)
         return head;
-    return pub_name_find(p, head, parts.kind, parts.label);
+    if (parts.may_be_port) {
+        struct pub_name *port = pub_port_of_tag(p, head, parts.label);
+        if (port != NULL || parts.is_peers)
+            return port;
+    }
+    return pub_name_find(p, head, NAME_LABEL, parts.label);
 }
 
 struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_domain *d, const struct dns_name *name)
@@ -143,7 +158,7 @@ static void lookup_service(const struct publisher *p, struct name_parts parts, s
     const struct service *s = registry_service(p->registry, parts.service);
     if (s == NULL || s->is_hidden)
         return;
-    if (parts.kind == NAME_LABEL)
+    if (parts.label != NULL)
         out->only = registry_instance(s, parts.label);
     if (out->only != NULL) {
         out->is_id = true;

@@ -88,8 +88,10 @@ struct publish_membership publish_listed(const struct publisher *p, const struct
     bool is_port = listed_port(i->spec, name) != NULL;
     bool is_tag = name != LISTED_SERVICE && !is_port;
     bool is_taken_by_id = is_tag && registry_instance(i->service, label) != NULL;
+    const struct pub_name *head = i->service->publish;
+    bool is_taken_by_port = is_tag && head != NULL && pub_port_of_tag(p, head, label) != NULL;
     bool is_only_below_all = is_tag && label_is_reserved(label); /* all.TAG.NAME has the standby instances. */
-    const struct served_name rules = {.is_hidden = i->service->is_hidden || is_taken_by_id};
+    const struct served_name rules = {.is_hidden = i->service->is_hidden || is_taken_by_id || is_taken_by_port};
     struct publish_membership m = judge(p, i, listed_members(p, i, name, label), rules, is_only_below_all);
     m.is_published = !rules.is_hidden;
     if (is_port)

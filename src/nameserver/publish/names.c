@@ -5,6 +5,7 @@
 #include "nameserver/publish/private.h"
 
 #include <ctype.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -66,6 +67,18 @@ struct pub_name *pub_name_find(const struct publisher *p, const struct pub_name 
     return NULL;
 }
 
+/* Has the tag published again that loses its DNS name to `n`, if that is a named port which appears or disappears. */
+static void mark_tag_of_port(struct publisher *p, struct pub_name *n)
+{
+    if (!name_is_port(&n->shared))
+        return;
+    char label[DNS_NAME_MAX];
+    snprintf(label, sizeof(label), "_%s.%s", n->shared.label, n->shared.kind == NAME_UDP_PORT ? "_udp" : "_tcp");
+    struct pub_name *tag = pub_name_find(p, pub_head(n), NAME_LABEL, label);
+    if (tag != NULL)
+        pub_name_mark_dirty(p, tag);
+}
+
 struct pub_name *pub_name_find_or_create(struct publisher *p, struct pub_name *head, enum member_name_kind kind,
                                          const char *label)
 {
@@ -89,6 +102,7 @@ struct pub_name *pub_name_find_or_create(struct publisher *p, struct pub_name *h
     }
     map_insert(&p->names, &n->node, name_hash(p, head, kind, label));
     pub_name_mark_dirty(p, n);
+    mark_tag_of_port(p, n);
     return n;
 }
 
@@ -133,6 +147,7 @@ void pub_name_retire(struct publisher *p, struct pub_name *n)
     map_remove(&p->names, &n->node);
     list_remove(&n->link);
     list_remove(&n->dirty);
+    mark_tag_of_port(p, n);
     if (n != head && head->service == NULL) /* The name of a removed service may be waiting for this one. */
         pub_name_mark_dirty(p, head);
     retire(&p->replaced, &n->retired);
@@ -226,6 +241,8 @@ static int publish_existing(struct publisher *p, struct snapshot *snap, struct p
     if (rc != 0)
         return rc;
     unsigned layout = complete_draft(n, pub_head(n)->service);
+    if (pub_port_of_tag(p, pub_head(n), n->shared.label) != NULL)
+        layout |= LAYOUT_PORT;
     swap_list(p, n, n->draft);
     n->draft = NULL;
     if (layout == n->layout)

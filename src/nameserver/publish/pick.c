@@ -214,7 +214,7 @@ static bool set_filters(const struct publisher *p, const struct pick_request *rq
     char label[TAG_MAX + 1];
     if (strlen(rq->tag) >= sizeof(label))
         return false;
-    c->name = pub_name_find(p, c->name, NAME_LABEL, label_fold(rq->tag, label));
+    c->name = pub_name_find(p, c->name, NAME_LABEL, tag_fold(rq->tag, label));
     return c->name != NULL;
 }
 

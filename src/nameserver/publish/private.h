@@ -26,6 +26,7 @@ enum pub_layout {
     LAYOUT_DENIED = 16,   /* No member is served, and on_empty is nxdomain. */
     LAYOUT_FAILOVER = 32, /* The service fails over to other clusters. */
     LAYOUT_ADD_ONLY = 64, /* Only add nodes, because the previous snapshot is still in use. */
+    LAYOUT_PORT = 128,    /* A named port takes precedence over the tag, such as _http._tcp. */
 };
 
 struct pub_regions { /* The state of a name whose members are, or were, in different regions. */
@@ -178,6 +179,8 @@ int pub_name_install(struct publisher *p, struct snapshot *snap, struct pub_name
 
 /* lookup.c: returns the service, tag or named port that a lower-case name in domain `d` refers to, or NULL. */
 struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_domain *d, const struct dns_name *name);
+/* Returns the named port of the service `head` whose DNS name is that of the normalised `tag`, or NULL. */
+struct pub_name *pub_port_of_tag(const struct publisher *p, const struct pub_name *head, const char *tag);
 /* Copies the normalised name of the service that owns a lower-case name in domain `d`, or would if it were registered.
  * Returns false if no service can own the name. */
 bool pub_owner_of(const struct snapshot_domain *d, const struct dns_name *name, char out[DNS_NAME_MAX]);

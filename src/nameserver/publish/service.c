@@ -150,6 +150,8 @@ static void plan_nodes(const struct pub_name *n, const struct snapshot_domain *d
         plan_tag(&n->shared, &d->apex, has_aliases && !is_id_of_instance, plans);
     else
         plan_port(&n->shared, &d->apex, has_aliases, plans);
+    if ((layout & LAYOUT_PORT) != 0)
+        plans[PLAN_NAME].is_needed = false;
 }
 
 /* ── publishing nodes ── */

@@ -148,6 +148,8 @@ def test_exported_zone_matches_dns_responses(server):
     fill(s)
     s.call("REGISTER", "web", "10.0.0.9", 80, "TAG", "v1.2", "TAG", "all", "TAG", ".".join(["x" * 60] * 4), "WEIGHT", 9)
     s.call("REGISTER", "user_service", "10.0.0.10", 80, "ID", "all")
+    s.call("REGISTER", "db", "10.0.0.12", 80, "ID", "a", "TAG", "_mongodb._tcp", "TAG", "_http._tcp",
+           "PORT", "http", 81)
     s.call("REGISTER", "web", "10.0.0.11", 80, "ID", "peers", "TAG", "blue", "PORT", "raft", 2380, "CHECK", "ttl 1h")
     zone = export(s, "--format", "zone", "--domain", "example.internal.", "--zone-ttl", "30s", "--ns", "ns.elsewhere")
     names = ("web", "_web._tcp", "blue.web", "_metrics._tcp.user_service", "user_service", "v_2.user-service",
@@ -161,6 +163,9 @@ def test_exported_zone_matches_dns_responses(server):
             theirs = [t.replace(".user_service.", ".user-service.")
                       for t in s.query_records(f"{name}.example.internal", kind)]
             assert texts == sorted(theirs), (name, kind)
+    for name in ("_mongodb._tcp.db.example.internal.", "_http._tcp.db.example.internal."):
+        assert [r.to_text() for r in z.get_rdataset(name, "SRV")] == s.query_records(name, "SRV")
+        assert z.get_rdataset(name, "A") is None  # BIND would reject the zone.
     assert z.get_rdataset("all.web.example.internal.", "CNAME")[0].to_text() == "web.example.internal."
     assert z.get_rdataset("example.internal.", "SOA")[0].mname.to_text() == "ns.elsewhere."
 

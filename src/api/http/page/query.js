@@ -59,7 +59,8 @@ $("query").addEventListener("keydown", (event) => event.key === "Escape" && clos
 function names_of({name, instances}) {
   if (name.includes(".")) return [] // such a service is not served in DNS
   const ports = new Set(instances.flatMap((i) => i.ports.map((p) => `_${p.name}._${p.protocol}`)))
-  const tags = new Set(instances.flatMap((i) => i.tags.map(fold)).filter((tag) => /^[\w-]+(\.[\w-]+)*$/.test(tag)))
+  const fold_tag = (tag) => fold(tag).replace(/(^|\.)-/g, "$1_") // A label keeps its leading underscore.
+  const tags = new Set(instances.flatMap((i) => i.tags.map(fold_tag)).filter((tag) => /^[\w-]+(\.[\w-]+)*$/.test(tag)))
   const taken = new Set(["all", "peers", ...instances.map((i) => fold(i.id))]) // these take precedence over a tag
   const is_ipv6 = instances.length > 0 && instances.every((i) => /^[^,]*:[^,]*$/.test(i.address))
   const type = is_ipv6 ? "AAAA" : "A"

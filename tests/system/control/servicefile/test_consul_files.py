@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 
+from http_client import http_request
 from source_tree import source_path
 from waiting import TIMEOUT_S
 
@@ -71,3 +72,14 @@ def test_hcl_is_a_warning_in_the_directory_and_an_error_for_import(server, tmp_p
     subprocess.run([s.program, "--dev", "-t", "-o", f"registry.services_dir={tmp_path}"], check=True, timeout=TIMEOUT_S)
     done = s.cli("import", tmp_path / "consul.hcl", check=False)
     assert done.returncode != 0 and "HCL is not supported" in done.stderr
+
+
+def test_tag_with_underscores_from_every_interface(server, tmp_path):
+    tag = "_mongodb._tcp"
+    (tmp_path / "db.json").write_text(json.dumps({"service": {"name": "db", "port": 1, "tags": [tag]}}))
+    s = server(options={"registry.services_dir": tmp_path})
+    body = json.dumps({"ID": "http", "Name": "db", "Port": 2, "Tags": [tag]})
+    assert http_request(s, "PUT", "/v1/agent/service/register", body)[0] == 200
+    s.cli("register", "db", "127.0.0.1", "3", "--tag", tag)
+    ports = [record.split()[2] for record in s.query_records(f"{tag}.db.service.local", "SRV")]
+    assert sorted(ports) == ["1", "2", "3"]

@@ -171,6 +171,34 @@ def test_dotted_tag_and_its_parents(server):
         assert s.dns.rcode(f"{name}.{D}") == "NXDOMAIN", name
 
 
+@pytest.mark.parametrize("tag", ["_mongodb._tcp", "_Admin", "v1._my_app._udp", "old_", "_"])
+def test_tag_with_underscores(server, tag):
+    s = server()
+    s.call("REGISTER", "db", "10.0.0.1", 27017, "ID", "a", "TAG", tag)
+    s.call("REGISTER", "db", "10.0.0.2", 27017, "ID", "b", "TAG", "mongodb.tcp", "TAG", "-admin")
+    for name in (f"{tag}.db.{D}", f"all.{tag}.db.{D}", f"peers.{tag}.db.{D}"):
+        assert s.query_records(name, "SRV") == [f"0 1 27017 a.db.{D}."]
+        assert s.query_records(name) == ["10.0.0.1"]
+        explained = str(s.call("EXPLAIN", name))
+        assert "'id', 'a'" in explained and "'id', 'b'" not in explained
+    assert "10.0.0.1" in str(s.call("PICK", "db", "TAG", tag))
+    s.call("DEREGISTER", "db", "a")
+    assert s.dns.rcode(f"{tag}.db.{D}", "SRV") == "NXDOMAIN"
+
+
+@pytest.mark.parametrize("first, second", [("tagged", "ported"), ("ported", "tagged")])
+def test_named_port_takes_precedence_over_a_tag(server, first, second):
+    s = server()
+    options = {"tagged": ("TAG", "_http._tcp"), "ported": ("PORT", "http", 8080)}
+    records = {"tagged": [f"0 1 80 tagged.web.{D}."], "ported": [f"0 1 8080 ported.web.{D}."]}
+    for id in (first, second):
+        s.call("REGISTER", "web", "10.0.0.1", 80, "ID", id, *options[id])
+    assert s.query_records(f"_http._tcp.web.{D}", "SRV") == records["ported"]
+    assert s.query_records(f"all._http._tcp.web.{D}", "SRV") == records["tagged"]
+    s.call("DEREGISTER", "web", first)
+    assert s.query_records(f"_http._tcp.web.{D}", "SRV") == records[second]
+
+
 @pytest.mark.parametrize("service", ["web", "all"])
 def test_precedence_is_all_then_id_then_tag(server, service):
     s = server()

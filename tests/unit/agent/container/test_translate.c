@@ -116,6 +116,7 @@ static void test_labels(void **state)
         {.labels = WEB, .expected = "web 172.17.0.2 80"},
         {.labels = "'other':'x'", .expected = ""},
         {.labels = WEB_AND("tags", " a , b c,,d"), .expected = "web 172.17.0.2 80 #a #b c #d"},
+        {.labels = WEB_AND("tags", "_mongodb._tcp"), .expected = "web 172.17.0.2 80 #_mongodb._tcp"},
         {.labels = WEB_AND("weight", "65535"), .expected = "web 172.17.0.2 80 weight=65535"},
         {.labels = WEB_AND("port.dns", "53/udp"), .expected = "web 172.17.0.2 80 dns=53/udp"},
         {.labels = WEB_AND("ignore", "false"), .expected = "web 172.17.0.2 80"},
