@@ -30,6 +30,8 @@ struct zone_parser {
     bool has_owner;
     uint32_t ttl_s; /* Default for records without a TTL. */
     struct zone_records records;
+    size_t n_skipped; /* See struct zone. */
+    struct err first_skipped;
 };
 
 #define PARSE_ERROR(parser, ...) zone_error((parser)->e, (parser)->file_name, (parser)->line, __VA_ARGS__)
@@ -79,16 +81,31 @@ static int read_ttl(const struct zone_parser *parser, const struct zone_word *w,
     return 0;
 }
 
-/* Checks that the current owner name is in the zone and may have a record of `type`. */
+static bool is_owner_in_zone(const struct zone_parser *parser)
+{
+    struct dns_name owner = parser->owner;
+    dns_name_fold_exact(&owner);
+    return dns_name_is_under(&owner, &parser->apex);
+}
+
+/* Counts a record outside the zone, and describes it if it is the first. */
+static void skip_record(struct zone_parser *parser)
+{
+    char owner[DNS_NAME_TEXT_MAX], apex[DNS_NAME_TEXT_MAX];
+    parser->n_skipped++;
+    if (parser->n_skipped == 1)
+        (void)zone_error(&parser->first_skipped, parser->file_name, parser->line,
+                         "'%.80s' is outside the zone '%.80s'; omit the final dot for a relative name",
+                         dns_name_text(parser->owner.wire, owner), dns_name_text(parser->apex.wire, apex));
+}
+
+/* Checks that the current owner name may have a record of `type`. */
 static int check_owner_name(const struct zone_parser *parser, uint16_t type)
 {
     char text[DNS_NAME_TEXT_MAX], apex[DNS_NAME_TEXT_MAX];
     struct dns_name owner = parser->owner;
     dns_name_fold_exact(&owner);
     dns_name_text(parser->owner.wire, text);
-    if (!dns_name_is_under(&owner, &parser->apex))
-        return PARSE_ERROR(parser, "'%.80s' is outside the zone '%.80s'; omit the final dot for a relative name", text,
-                           dns_name_text(parser->apex.wire, apex));
     bool is_apex = dns_name_is_equal(&owner, &parser->apex);
     bool is_wildcard = owner.wire[0] == 1 && owner.wire[1] == '*';
     if (type == DNS_NS && is_wildcard) /* RFC 4592 section 4.2 */
@@ -168,6 +185,10 @@ static int read_record(struct zone_parser *parser, const char *text)
     int rc = read_head(parser, &at, &record.ttl_s, &record.type);
     if (rc != 0)
         return rc;
+    if (record.type != DNS_SOA && !is_owner_in_zone(parser)) {
+        skip_record(parser);
+        return 0;
+    }
     rc = check_owner_name(parser, record.type);
     if (rc != 0)
         return rc;
@@ -316,8 +337,14 @@ int zone_parse(const struct zone_source *source, const struct dns_name *apex, ui
     dns_name_fold_exact(&parser.apex);
     zone_records_init(&parser.records);
     int rc = read_file(&parser, source->file_name, source->text, source->len);
+    if (rc == 0 && parser.n_skipped > 0 && parser.records.n == 0) /* The file is for another zone. */
+        rc = err_set(e, ERR_FORMAT, "%s", parser.first_skipped.text);
     if (rc == 0)
         rc = zone_records_build(&parser.records, &parser.apex, source->file_name, out, e);
+    if (rc == 0) {
+        (*out)->n_skipped = parser.n_skipped;
+        (*out)->first_skipped = parser.first_skipped;
+    }
     zone_records_fini(&parser.records);
     return rc;
 }

@@ -26,6 +26,8 @@ struct zone {
     struct dns_name apex; /* In lower case. */
     size_t n;
     struct zone_rrset *rrsets; /* One per owner and type, in unspecified order. */
+    size_t n_skipped;          /* Records whose owner is outside the zone. */
+    struct err first_skipped;  /* Describes the first of them as "FILE:LINE: message". */
 };
 
 #define ZONE_TEXT_MAX (64u << 20) /* Bytes in all files of a zone. */
@@ -41,8 +43,10 @@ struct zone_source {
 /* Parses the zone `apex`, which is also the initial $ORIGIN, and merges duplicate records. `default_ttl` (seconds)
  * applies if the file sets none. The caller frees *out with zone_free.
  *
- * Returns ERR_NOMEM, or ERR_FORMAT with "FILE:LINE: message" for: syntax errors, out-of-zone names, a CNAME with other
- * data, a second SOA or DNAME, classes other than IN, unreadable included files, and RRsets too large for a TCP
+ * Records outside the zone are skipped, as BIND does.
+ *
+ * Returns ERR_NOMEM, or ERR_FORMAT with "FILE:LINE: message" for: syntax errors, a file for another zone, a CNAME with
+ * other data, a second SOA or DNAME, classes other than IN, unreadable included files, and RRsets too large for a TCP
  * message. */
 int zone_parse(const struct zone_source *source, const struct dns_name *apex, uint32_t default_ttl, struct zone **out,
                struct err *e) MUST_CHECK;

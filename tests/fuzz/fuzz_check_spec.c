@@ -11,7 +11,7 @@
 
 static void check_bounds(const struct check_spec *s)
 {
-    must(s->interval_ms >= CHECK_INTERVAL_MIN_MS && s->interval_ms <= CHECK_INTERVAL_MAX_MS);
+    must(s->interval_ms >= CHECK_INTERVAL_MIN_MS && s->interval_ms <= CHECK_DURATION_MAX_MS);
     must((s->timeout_ms > 0 || s->type == CHECK_SCRIPT) && s->rise >= 1 && s->rise <= 100 && s->fall >= 1 &&
          s->fall <= 100);
     must(s->type != CHECK_SCRIPT || (s->script[0] != '\0' && strchr(s->script, '/') == NULL));

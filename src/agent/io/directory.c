@@ -195,11 +195,21 @@ static void set_refused(struct agent_file *file, struct service_file content)
     file->refused = content;
 }
 
+/* Returns whether `dir` has a file with this name, but with the extension .json. */
+static bool has_json_version(const char *dir, const char *name)
+{
+    char path[PATH_MAX];
+    int stem_len = (int)(strrchr(name, '.') - name);
+    int len = snprintf(path, sizeof(path), "%s/%.*s.json", dir, stem_len, name);
+    return len < PATH_MAX && access(path, F_OK) == 0;
+}
+
 /* Makes a file of `dir` the last valid contents, unless it is invalid. Returns 0 or the error. */
 static int load(struct directory *d, struct agent_file *file, const char *dir, const struct services_file *f,
                 struct err *e)
 {
-    const struct service_file_options o = options_for(d, f->name);
+    struct service_file_options o = options_for(d, f->name);
+    o.rejects_hcl = d->options.is_dry_run && !has_json_version(dir, f->name);
     struct service_file content;
     struct buf warnings = {0};
     if (f->text == NULL) {

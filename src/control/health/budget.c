@@ -85,7 +85,7 @@ static uint32_t interval_within(const struct budget_account *a, uint64_t per_hou
 {
     uint64_t round_ms = (a->cost[BUDGET_ADAPTIVE] + a->cost[BUDGET_DEFAULT]) * MS_PER_HOUR / per_hour;
     if (round_ms >= CHECK_DEFAULT_INTERVAL_MS)
-        return (uint32_t)MIN(round_ms, CHECK_INTERVAL_MAX_MS);
+        return (uint32_t)MIN(round_ms, CHECK_DAY_MS);
     /* The slower checks keep their interval, and the adaptive ones share the rest. */
     uint64_t left_per_hour = per_hour - a->cost[BUDGET_DEFAULT] * MS_PER_HOUR / CHECK_DEFAULT_INTERVAL_MS;
     return (uint32_t)(a->cost[BUDGET_ADAPTIVE] * MS_PER_HOUR / left_per_hour);

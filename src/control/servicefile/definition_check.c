@@ -110,7 +110,7 @@ static int store_remove(struct decoder *d, const struct field_value *v, void *ta
 {
     struct check_fields *c = target;
     struct field_value after = *v;
-    c->has_remove = v->ms > 0 && v->ms <= CHECK_REMOVE_MAX_MS;
+    c->has_remove = v->ms > 0 && v->ms <= CHECK_DURATION_MAX_MS;
     if (!c->has_remove)
         return 0;
     if (v->ms < REMOVE_MIN_MS) /* Consul has the same minimum. */

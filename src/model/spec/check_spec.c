@@ -143,7 +143,7 @@ static const struct option_row {
     bool (*is_valid)(const char *text); /* NULL if a string may contain any bytes */
     bool is_secret, is_repeatable;
 } option_rows[] = {
-    {"interval", PROBED, VALUE_DURATION, "a duration from 100ms to 24h", CHECK_INTERVAL_MIN_MS, CHECK_INTERVAL_MAX_MS,
+    {"interval", PROBED, VALUE_DURATION, "a duration from 100ms to 49d", CHECK_INTERVAL_MIN_MS, CHECK_DURATION_MAX_MS,
      CHECK_DEFAULT_INTERVAL_MS, CHECK_DEFAULT_INTERVAL_MS, MEMBER(interval_ms)},
     {"timeout", PROBED, VALUE_DURATION, "a duration from 10ms to 10m", 10, 10 * 60 * 1000, 0, 10000,
      MEMBER(timeout_ms)},
@@ -163,7 +163,7 @@ static const struct option_row {
      CHECK_EXCERPT_MAX, MEMBER(excerpt)},
     {"sni", TLS, VALUE_STRING, "a host name", .is_valid = is_server_name},
     {"insecure", TLS, VALUE_WORD, "yes", MEMBER(is_insecure), .words = {"yes"}},
-    {"remove", 0, VALUE_DURATION, "a duration from 1s to 49d", 1000, CHECK_REMOVE_MAX_MS, MEMBER(remove_ms)},
+    {"remove", 0, VALUE_DURATION, "a duration from 1s to 49d", 1000, CHECK_DURATION_MAX_MS, MEMBER(remove_ms)},
     {"initial", 0, VALUE_WORD, "passing, warning or critical", MEMBER(initial),
      .words = {"passing", "warning", "critical"}},
     {"tag", 0, VALUE_STRING, "a tag that is valid in a DNS name, such as primary", .is_valid = tag_is_plain_name},
@@ -612,8 +612,8 @@ static int parse_ttl(const char *word, struct check_spec *s, struct err *e)
     if (word == NULL)
         word = "";
     int rc = duration_parse(word, &ms);
-    if (rc != 0 || ms < CHECK_INTERVAL_MIN_MS || ms > CHECK_INTERVAL_MAX_MS)
-        return err_set(e, ERR_BADARG, "invalid check \"ttl %.32s\": expected a duration from 100ms to 24h after ttl",
+    if (rc != 0 || ms < CHECK_INTERVAL_MIN_MS || ms > CHECK_DURATION_MAX_MS)
+        return err_set(e, ERR_BADARG, "invalid check \"ttl %.32s\": expected a duration from 100ms to 49d after ttl",
                        word);
     s->interval_ms = (uint32_t)ms;
     return 0;
@@ -639,7 +639,7 @@ size_t check_strings_size(const char *text)
 static void set_derived_defaults(struct check_spec *s)
 {
     if (s->is_delegated)
-        s->interval_ms = CHECK_INTERVAL_MAX_MS;
+        s->interval_ms = CHECK_DAY_MS;
     if (s->timeout_ms == 0 && s->type != CHECK_SCRIPT)
         s->timeout_ms = MIN(s->interval_ms, CHECK_DEFAULT_TIMEOUT_MS);
     /* In Consul, a URL with a host but no port has the scheme's port, and not the instance's. */

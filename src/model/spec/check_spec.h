@@ -25,9 +25,9 @@
 #define CHECK_OF_CONTAINER    CHECK_DELEGATED "health" /* what the agent knows of a container's health */
 #define CHECK_DELEGATED_CHARS "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ-._:/[]"
 #define CHECK_PROBE_HEADER    "Rollcall-Probe" /* marks every HTTP probe, so that the HTTP API can reject its writes */
-#define CHECK_REMOVE_MAX_MS   (49U * 24 * 3600 * 1000)
+#define CHECK_DURATION_MAX_MS (49U * 24 * 3600 * 1000) /* of an interval, a TTL or `remove` */
 #define CHECK_INTERVAL_MIN_MS 100
-#define CHECK_INTERVAL_MAX_MS (24 * 3600 * 1000)
+#define CHECK_DAY_MS          (24 * 3600 * 1000) /* A longer interval or TTL needs FEATURE_LONG_CHECK. */
 /* The interval of an adaptive check. With the 4 s that timeouts must last, a silent instance is removed within 6 s. */
 #define CHECK_ADAPTIVE_INTERVAL_MS 1500
 #define CHECK_DEFAULT_INTERVAL_MS  10000 /* The interval of other checks that set none. */

@@ -23,6 +23,7 @@ enum feature {
     FEATURE_OWN_HOST = FEATURE_LEVEL_1_1,       /* A drained host may be TOKEN@HOST. */
     FEATURE_PEER_HEARD = FEATURE_LEVEL_1_1,     /* Nodes send PEER_HEARD. */
     FEATURE_CONSUL_IMPORT = FEATURE_LEVEL_1_1,  /* [consul] import stores instances, which may be silent. */
+    FEATURE_LONG_CHECK = FEATURE_LEVEL_1_1,     /* The interval or TTL of a check may exceed a day. */
 };
 
 #endif

@@ -289,3 +289,13 @@ def test_the_service_manager_is_notified_without_a_server(start_agent, tmp_path)
         agent = start_agent(None, "--server", f"unix:{tmp_path}/none", env={"NOTIFY_SOCKET": "@" + name})
         assert manager.recv(100) == b"READY=1"
         agent.wait_log("event=server_failed")
+
+
+def test_dry_run_fails_until_an_hcl_file_is_converted(server, tmp_path, files):
+    s = server()
+    put(files, "other.json", {**WEB, "name": "other"})
+    (files / "web.hcl").write_text('service { name = "web" }')
+    done = dry_run(s, tmp_path, "--services", files)
+    assert done.returncode == 1 and "web.hcl: HCL is not supported" in done.stderr
+    put(files, "web.json", WEB)
+    assert dry_run(s, tmp_path, "--services", files).returncode == 0

@@ -229,6 +229,8 @@ def test_the_feature_level_rises_with_the_upgrade_of_the_last_old_node(cluster, 
     with_match = ["REGISTER", "cache", STEADY, free_port(), "CHECK", "tcp:// match=+PONG"]
     with pytest.raises(redis.ResponseError, match="need release 1.1 on all nodes"):
         a.call(*with_match)
+    with pytest.raises(redis.ResponseError, match="need release 1.1 on all nodes"):
+        a.call("REGISTER", "backup", STEADY, 80, "CHECK", "ttl 48h")
     with pytest.raises(redis.ResponseError, match="BLOCKED HOLDER needs"):
         a.call("REGISTER", "held", STEADY, 80, "HOLDER", "h")
     assert register(a, "held", holder="h") != 200 and listed(a, "held") == []

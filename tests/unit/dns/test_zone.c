@@ -234,6 +234,7 @@ static void invalid_zones_are_rejected(void **state)
         {"www.example.com. A 10.0.0.1\n", "z:1: 'www.example.com.' is outside the zone 'service.local.'"},
         {"local. A 10.0.0.1\n", "z:1: 'local.' is outside"},
         {"xservice.local. A 10.0.0.1\n", "z:1: 'xservice.local.' is outside"},
+        {"other. SOA ns h 1 1 1 1 1\na A 10.0.0.1\n", "z:1: the SOA record must be at the apex"},
         {"a SOA ns h 1 1 1 1 1\n", "z:1: the SOA record must be at the apex 'service.local.'"},
         {"@ SOA ns h 1 1 1 1 1\na A 10.0.0.1\n@ SOA ns h 2 1 1 1 1\n",
          "z:3: duplicate SOA record (the first is on line 1)"},

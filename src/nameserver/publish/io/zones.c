@@ -70,7 +70,7 @@ static bool needs_default_ns(const struct zone *z, const struct dns_name *apex)
 }
 
 /* Loads the zone file of domain i, if it has one, and reserves its static names. Adds the domain to `n`, and logs a
- * warning if the zone is signed. */
+ * warning if the zone is signed or has records outside it. */
 static int load_domain(const struct config *c, size_t i, struct zones *n, struct err *e)
 {
     struct dns_name apex = c->dns.domains[i];
@@ -82,6 +82,9 @@ static int load_domain(const struct config *c, size_t i, struct zones *n, struct
         if (zone_find(n->zones[i], &apex, DNS_RRSIG) != NULL)
             log_event(LOG_LEVEL_WARN, "zone_served_unsigned", "file", c->dns.zone_files[i], "impact",
                       "responses have no signatures; remove the zone's DS record or trust anchor", NULL);
+        if (n->zones[i]->n_skipped > 0)
+            log_event(LOG_LEVEL_WARN, "zone_records_skipped", "records", LOG_NUM(n->zones[i]->n_skipped), "reason",
+                      n->zones[i]->first_skipped.text, NULL);
         if (reserve_zone(n, n->zones[i]) != 0)
             return no_memory(e);
     }

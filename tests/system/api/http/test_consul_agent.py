@@ -251,6 +251,15 @@ def test_agent_configuration_file_is_loaded(server, tmp_path):
     s.wait_log("no file has a service with the ID")
 
 
+def test_ttl_and_interval_may_exceed_a_day(server):
+    s = server()
+    put(s, "agent/service/register", Name="backup", Check={"TTL": "48h"})
+    put(s, "agent/check/pass/service:backup")
+    assert len(get(s, "health/service/backup?passing")) == 1
+    put(s, "agent/service/register", Name="web", Check={"TCP": "127.0.0.1:1", "Interval": "168h"})
+    wait_until(lambda: "refused" in checks(s, "Output")["service:web"])
+
+
 def test_node_meta_applies_to_the_whole_node(server):
     s = server()
     for name, meta in (("a", {"rack": "x", "old": ""}), ("b", {"rack": "x"}), ("c", {"rack": "y"})):

@@ -109,6 +109,15 @@ def test_zone_file_error_includes_the_line_number(server):
         server(files={"zone": "$TTL 60\nx A 192.0.2\n"}, options={"dns.zone_file": "{directory}/zone"})
 
 
+def test_records_outside_the_zone_are_skipped(server):
+    zone = "a A 192.0.2.1\nmail.example.com. A 192.0.2.2\n  TXT inherits\nb A 192.0.2.3\n"
+    s = server(files={"zone": zone}, options={"dns.zone_file": "{directory}/zone"})
+    [warning] = s.wait_log("zone_records_skipped")
+    assert "records=2" in warning and "zone:2: 'mail.example.com.' is outside the zone" in warning
+    assert s.query_records("a.service.local") + s.query_records("b.service.local") == ["192.0.2.1", "192.0.2.3"]
+    assert s.dns.rcode("mail.example.com") == "REFUSED"
+
+
 def test_cname_loop_across_two_files_ends(server):
     files = {"one": "a A 10.0.0.1\nround CNAME round.corp.example.\n", "two": "round CNAME round.service.local.\n"}
     s = server(files=files, options={"dns.domain": "service.local, corp.example",
