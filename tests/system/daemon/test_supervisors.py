@@ -131,7 +131,8 @@ def test_pid_1_reaps_orphans_and_forwards_signals(server):
 def test_pid_1_reloads_after_the_server_has_dropped_privileges(server):
     s, init = start_as_pid_1(server, options={"server.user": "nobody", "registry.listen": "127.0.0.1:0"})
     try:
-        subprocess.run(["nsenter", "-p", "-m", "-t", str(init), s.program, "--reload", "1"], check=True)
+        subprocess.run(["nsenter", "-p", "-m", "--root", "--wd", "-t", str(init), s.program, "--reload", "1"],
+                       check=True)
         assert "event=reloaded" in s.log() and " pid=1\n" in s.log()
     finally:
         os.kill(init, signal.SIGTERM)

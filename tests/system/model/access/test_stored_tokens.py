@@ -55,7 +55,7 @@ def test_client_finds_the_default_socket(server):
     script = 'mount -t tmpfs none /run && ip link set lo up && exec "$@"'
     s = server(dev=False, config="", registry=None, through=["unshare", "-mn", "sh", "-c", script, "sh"],
                options={"registry.services_dir": "{directory}/none"})
-    client = ["nsenter", "-t", str(s.pid), "-m", "-n", s.client]
+    client = ["nsenter", "-t", str(s.pid), "-m", "-n", "--root", "--wd", s.client]
     done = subprocess.run([*client, "token", "create", "boss", "admin"], capture_output=True, text=True, check=False,
                           stdin=subprocess.DEVNULL, timeout=TIMEOUT_S)
     assert done.returncode == 0, done.stderr

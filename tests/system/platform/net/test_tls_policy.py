@@ -13,8 +13,9 @@ import pytest
 
 from certificates import Authority, tls_options
 from dns_client import split_address
+from listing import pairs
 from rollcall_server import Server
-from waiting import TIMEOUT_S
+from waiting import TIMEOUT_S, wait_until
 
 pytestmark = [pytest.mark.invariant, pytest.mark.filterwarnings("ignore:ssl.TLSVersion:DeprecationWarning")]
 
@@ -95,6 +96,11 @@ def test_client_certificate_must_allow_client_authentication(server, ca, tmp_pat
             assert c.getresponse().status == status, usage
 
 
+def check_output(s, service):
+    [instance] = s.call("LIST", service)
+    return pairs(pairs(instance)["checks"][0])["output"]
+
+
 def test_clients_refuse_old_versions_and_client_certificates(server, ca, tmp_path):
     good = ca.issue(tmp_path / "good", "IP:127.0.0.1,DNS:mail.localhost", usage="serverAuth")
     bad = ca.issue(tmp_path / "bad", "IP:127.0.0.1,DNS:mail.localhost", usage="clientAuth")
@@ -123,12 +129,19 @@ ca_file = {ca.pem}
             node.launch()
             stack.callback(node.kill)
             s.cli("--tls-ca", ca.pem, "-s", address["cli"], "ls", env=env, check=False)
+            reports = dict.fromkeys(clients, "")
             for notifier in "webhook", "mail":
-                s.cli("notify", "test", notifier, check=False)
+                done = s.cli("notify", "test", notifier, check=False)
+                reports[notifier] = done.stdout + done.stderr
             for scheme in "https", "tls", "grpcs":
                 s.call("REGISTER", scheme, *address[scheme].split(":"), "CHECK", f"{scheme}:// interval=1h timeout=20s")
-            assert {client: results[client].get(timeout=TIMEOUT_S) for client in clients} == \
-                dict.fromkeys(clients, expected)
+            for scheme in "https", "tls":
+                wait_until(lambda: check_output(s, scheme))
+                reports[scheme] = check_output(s, scheme)
+            # Recent versions of libcurl complete the handshake before they reject the certificate.
+            accepts = {client: results[client].get(timeout=TIMEOUT_S) and "certificate purpose" not in reports[client]
+                       for client in clients}
+            assert accepts == dict.fromkeys(clients, expected), reports
             s.stop()
 
 
