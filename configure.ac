@@ -1,4 +1,4 @@
-AC_PREREQ([2.71])
+AC_PREREQ([2.69])
 AC_INIT([rollcall], [1.0.0])
 AC_CONFIG_SRCDIR([src/base/err.h])
 AC_CONFIG_AUX_DIR([build-aux])
@@ -40,31 +40,36 @@ AS_IF([test $with_etcd = yes && test $with_http = yes], [is_full=yes], [is_full=
 AM_CONDITIONAL([FULL_BUILD], [test $is_full = yes])
 
 # ── dependencies; missing ones are reported by Debian package name ──
-missing=
-AC_DEFUN([RC_PKG], [PKG_CHECK_MODULES([$1], [$2], [], [missing="$missing $3"])])
+# The minimums admit Debian 11, in which tests/install/oldest tests them, and RHEL 9.
+missing= too_old=
+# RC_PKG(VARIABLE, MODULE, MINIMUM, DEBIAN_PACKAGE)
+AC_DEFUN([RC_PKG], [PKG_CHECK_MODULES([$1], [$2 m4_ifval([$3], [>= $3])], [], [
+  AS_IF([rc_found=$($PKG_CONFIG --modversion $2 2>/dev/null) && ! $PKG_CONFIG --atleast-version=m4_default([$3], [0]) $2],
+    [too_old="$too_old
+  $2 $rc_found (needs $3 or later)"], [missing="$missing $4"])])])
 AC_DEFUN([RC_LIB], [
   rc_saved_LIBS=$LIBS
   AC_CHECK_HEADER([$2], [AC_CHECK_LIB([$3], [$4], [$1_LIBS="-l$3"], [missing="$missing $5"])], [missing="$missing $5"])
   LIBS=$rc_saved_LIBS
   AC_SUBST([$1_LIBS])
 ])
-RC_PKG([LDNS], [ldns], [libldns-dev])
-RC_PKG([INIH], [inih], [libinih-dev])
-RC_PKG([JANSSON], [jansson >= 2.11], [libjansson-dev])
-RC_PKG([OPENSSL], [openssl >= 3.0], [libssl-dev])
-AS_IF([test $enable_server = yes], [RC_PKG([SQLITE], [sqlite3 >= 3.37], [libsqlite3-dev])])
+RC_PKG([LDNS], [ldns], [1.7.1], [libldns-dev])
+RC_PKG([INIH], [inih], [], [libinih-dev])
+RC_PKG([JANSSON], [jansson], [2.11], [libjansson-dev])
+RC_PKG([OPENSSL], [openssl], [1.1.1], [libssl-dev])
+AS_IF([test $enable_server = yes], [RC_PKG([SQLITE], [sqlite3], [3.34], [libsqlite3-dev])])
 AS_IF([test $enable_agent = yes], [
   RC_LIB([EV], [ev.h], [ev], [ev_run], [libev-dev])
-  RC_PKG([CURL], [libcurl], [libcurl4-openssl-dev])
-  RC_PKG([CARES], [libcares >= 1.18], [libc-ares-dev])
-  RC_PKG([NGHTTP2], [libnghttp2 >= 1.43], [libnghttp2-dev])
-  RC_PKG([PROTOBUF_C], [libprotobuf-c], [libprotobuf-c-dev])
+  RC_PKG([CURL], [libcurl], [7.74], [libcurl4-openssl-dev])
+  RC_PKG([CARES], [libcares], [1.17], [libc-ares-dev])
+  RC_PKG([NGHTTP2], [libnghttp2], [1.43], [libnghttp2-dev])
+  RC_PKG([PROTOBUF_C], [libprotobuf-c], [1.3.3], [libprotobuf-c-dev])
   AC_CHECK_PROG([PROTOC_C], [protoc-c], [protoc-c])
   AS_IF([test -z "$PROTOC_C"], [missing="$missing protobuf-c-compiler"])
 ])
 AS_IF([test $with_http = yes], [
-  RC_PKG([MICROHTTPD], [libmicrohttpd >= 0.9.75], [libmicrohttpd-dev])
-  RC_PKG([GNUTLS], [gnutls >= 3.7], [libgnutls28-dev])
+  RC_PKG([MICROHTTPD], [libmicrohttpd], [0.9.72], [libmicrohttpd-dev])
+  RC_PKG([GNUTLS], [gnutls], [3.7], [libgnutls28-dev])
 ])
 AC_SEARCH_LIBS([pthread_create], [pthread])
 # Functions that musl or an older glibc lacks. tests/variants/libc reads this line.
@@ -72,26 +77,27 @@ AC_CHECK_FUNCS([close_range scandirat strerrordesc_np])
 
 AC_ARG_ENABLE([tests], [AS_HELP_STRING([--disable-tests], [do not build the unit tests (they need cmocka)])],
   [], [enable_tests=yes])
-AS_IF([test "x$enable_tests" = xyes], [RC_PKG([CMOCKA], [cmocka], [libcmocka-dev])])
+AS_IF([test "x$enable_tests" = xyes], [RC_PKG([CMOCKA], [cmocka], [1.1.5], [libcmocka-dev])])
 AM_CONDITIONAL([TESTS_ON], [test "x$enable_tests" = xyes])
 
 AC_ARG_WITH([seccomp], [AS_HELP_STRING([--without-seccomp],
   [disable system call filtering (default: enabled if libseccomp is found)])],
   [], [with_seccomp=check])
 AS_CASE([$with_seccomp],
-  [yes], [RC_PKG([SECCOMP], [libseccomp >= 2.5], [libseccomp-dev])],
+  [yes], [RC_PKG([SECCOMP], [libseccomp], [2.5], [libseccomp-dev])],
   [check], [PKG_CHECK_MODULES([SECCOMP], [libseccomp >= 2.5], [with_seccomp=yes],
     [AC_MSG_WARN([libseccomp not found: rollcalld will not filter its system calls. On Debian: apt-get install libseccomp-dev])])])
 
 AC_ARG_WITH([dnstap], [AS_HELP_STRING([--without-dnstap], [disable dnstap (default: enabled if libfstrm is found)])],
   [], [with_dnstap=check])
 AS_CASE([$with_dnstap],
-  [yes], [RC_PKG([FSTRM], [libfstrm], [libfstrm-dev])],
-  [check], [PKG_CHECK_MODULES([FSTRM], [libfstrm], [with_dnstap=yes], [with_dnstap=no])])
+  [yes], [RC_PKG([FSTRM], [libfstrm], [0.6], [libfstrm-dev])],
+  [check], [PKG_CHECK_MODULES([FSTRM], [libfstrm >= 0.6], [with_dnstap=yes], [with_dnstap=no])])
 AS_IF([test $with_dnstap = yes], [has_fstrm=1], [has_fstrm=0])
 AC_DEFINE_UNQUOTED([HAVE_FSTRM], [$has_fstrm], [1: the server can write dnstap])
 AM_CONDITIONAL([WITH_DNSTAP], [test $with_dnstap = yes])
 
+AS_IF([test -n "$too_old"], [AC_MSG_ERROR([these libraries are too old:$too_old])])
 AS_IF([test -n "$missing"], [AC_MSG_ERROR([missing build dependencies:$missing
 On Debian: apt-get install$missing])])
 
@@ -120,6 +126,11 @@ AM_CONDITIONAL([WITH_SECCOMP], [test $has_seccomp = 1])
 AC_ARG_ENABLE([werror], [AS_HELP_STRING([--enable-werror], [treat compiler warnings as errors])])
 
 RC_WARN="-Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wpointer-arith -Wcast-qual -Wwrite-strings -Wundef -Wvla -Wformat=2 -Werror=format-security -Wno-unused-parameter"
+# Before version 12, gcc has false warnings about designated initializers, and about arrays that are parameters.
+AC_COMPILE_IFELSE([AC_LANG_PROGRAM([[
+#if !defined __clang__ && __GNUC__ < 12
+#error
+#endif]])], [], [RC_WARN="$RC_WARN -Wno-missing-field-initializers -Wno-stringop-overflow"])
 AS_IF([test "x$enable_werror" = xyes], [RC_WARN="$RC_WARN -Werror"])
 AC_SUBST([RC_WARN])
 

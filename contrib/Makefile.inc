@@ -53,7 +53,7 @@ rollcall-resolver: $(resolver_parts) Makefile
 	$(AM_V_GEN)$(join_parts) $(resolver_parts) > $@.new && chmod +x $@.new && mv $@.new $@
 
 # These targets need root and a Debian mirror. The scripts list their variables.
-.PHONY: check-packages check-cluster check-container check-arm64
+.PHONY: check-packages check-cluster check-container check-arm64 check-oldest
 check-cluster:
 	$(srcdir)/tests/install/cluster
 check-packages:
@@ -62,6 +62,8 @@ check-container:
 	$(srcdir)/tests/install/container
 check-arm64:
 	$(srcdir)/tests/install/arm64
+check-oldest:
+	$(srcdir)/tests/install/oldest
 
 # Writes the source archive, the packages for the running Debian release and their checksums to release/.
 .PHONY: release

@@ -8,6 +8,7 @@ libbase_a_SOURCES = \
 	src/base/buf.h \
 	src/base/clock.c \
 	src/base/clock.h \
+	src/base/compat.h \
 	src/base/counter.h \
 	src/base/duration.c \
 	src/base/duration.h \

@@ -12,6 +12,7 @@
 #include <strings.h>
 
 #include "base/array.h"
+#include "base/compat.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
 #include "base/text/number.h"

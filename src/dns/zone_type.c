@@ -8,6 +8,7 @@
 #include <strings.h>
 
 #include "base/array.h"
+#include "base/compat.h"
 #include "dns/name.h"
 #include "dns/proto.h"
 #include "dns/wire.h"

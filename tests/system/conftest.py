@@ -18,6 +18,7 @@ its own directory, tests/lib/python and tests/lib/fakes, but never from another 
 modules by file name, so file names must be unique across the directories."""
 
 import os
+import pathlib
 import random
 import re
 import resource
@@ -53,6 +54,9 @@ NOT_CORE = {"third_party", "extended", "cluster", "sync", "old_release"}
 SAMPLE_ONE_IN = 3
 
 internal_errors = []
+
+if pytest.__version__.startswith("6."):  # for tests/install/oldest
+    pytest.Item.path = property(lambda item: pathlib.Path(item.fspath))
 
 
 def pytest_configure(config):

@@ -1,10 +1,14 @@
 /* Runs a libcurl multi handle on a libev loop, without threads or busy polling. libev watches the sockets and the
- * timeout that curl requests. Connections are reused between transfers. */
+ * timeout that curl requests. Connections are reused between transfers.
+ *
+ * This module looks up host names itself, and caches them for up to a minute. It therefore has to know the host: a
+ * transfer must use no proxy, and must not follow redirects by itself. Only HTTP and SMTP are allowed. */
 #ifndef PLATFORM_NET_CURL_LOOP_H
 #define PLATFORM_NET_CURL_LOOP_H
 
 #include <curl/curl.h>
 #include <ev.h>
+#include <stdint.h>
 
 #include "base/err.h"
 
@@ -21,8 +25,17 @@ int curl_loop_new(struct ev_loop *loop, long max_idle, curl_done_fn *done, void 
 void curl_loop_stay_connected(struct curl_loop *c);
 /* Frees the multi handle. All transfers must have been removed. Accepts NULL. */
 void curl_loop_free(struct curl_loop *c);
-/* Starts a transfer. The caller still owns `easy`. Returns 0 or ERR_NOMEM. */
+/* Starts a transfer to the host of its URL. The caller still owns `easy`. A lookup may take 30 s in addition to the
+ * handle's timeouts. Returns 0 or ERR_NOMEM. */
 int curl_loop_add(struct curl_loop *c, CURL *easy) MUST_CHECK;
+
+struct curl_destination {
+    const char *host; /* that of CURLOPT_CONNECT_TO, or else of the URL; copied */
+    uint16_t port;
+    uint64_t timeout_ms; /* replaces CURLOPT_TIMEOUT_MS, and includes the lookup; not 0 */
+};
+/* Like curl_loop_add, for a transfer that has a deadline or that may connect to another host than that of its URL. */
+int curl_loop_add_to(struct curl_loop *c, CURL *easy, const struct curl_destination *to) MUST_CHECK;
 /* Cancels a transfer without calling `done`. Must not be called from the `done` callback. */
 void curl_loop_remove(struct curl_loop *c, CURL *easy);
 

@@ -18,6 +18,7 @@
 #include <sys/stat.h>
 #include <time.h>
 
+#include "base/compat.h"
 #include "base/minmax.h"
 #include "platform/net/dial_error.h"
 
@@ -125,6 +126,7 @@ void tls_accept_old_servers(void *ssl_ctx, bool is_insecure)
     if (SSL_CTX_get_security_level(ssl_ctx) > level)
         SSL_CTX_set_security_level(ssl_ctx, level);
     SSL_CTX_set_options(ssl_ctx, SSL_OP_LEGACY_SERVER_CONNECT | SSL_OP_NO_RENEGOTIATION);
+    X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(ssl_ctx), X509_V_FLAG_PARTIAL_CHAIN);
 }
 
 /* Verifies a server's certificate as usual. Accepts any certificate of a client; see tls_trusts_node. */
@@ -301,19 +303,22 @@ bool tls_trusts_node(const struct tls *t, const struct tls_conn *c)
 {
     if (c == NULL || !SSL_is_init_finished(c->ssl))
         return false;
-    X509 *certificate = SSL_get0_peer_certificate(c->ssl);
+    X509 *certificate = SSL_get1_peer_certificate(c->ssl);
     if (certificate == NULL)
         return false;
-    return verify_certificate(t, certificate, SSL_get_peer_cert_chain(c->ssl), NULL) == X509_V_OK;
+    int code = verify_certificate(t, certificate, SSL_get_peer_cert_chain(c->ssl), NULL);
+    X509_free(certificate);
+    return code == X509_V_OK;
 }
 
 int tls_check(const struct tls *t, const char *address, struct err *e)
 {
     X509 *own = SSL_CTX_get0_certificate(t->ctx);
     const char *path = t->files[FILE_CERT].path;
-    int age = X509_cmp_timeframe(NULL, X509_get0_notBefore(own), X509_get0_notAfter(own));
-    if (age != 0)
-        return err_set(e, ERR_BADARG, "%s: the certificate %s", path, age > 0 ? "has expired" : "is not valid yet");
+    if (X509_cmp_current_time(X509_get0_notAfter(own)) < 0)
+        return err_set(e, ERR_BADARG, "%s: the certificate has expired", path);
+    if (X509_cmp_current_time(X509_get0_notBefore(own)) > 0)
+        return err_set(e, ERR_BADARG, "%s: the certificate is not valid yet", path);
     if (address == NULL)
         return 0;
     STACK_OF(X509) *chain = NULL;
@@ -410,7 +415,9 @@ static ssize_t translate_error(struct tls_conn *c, int rc, int os_errno, struct 
     case SSL_ERROR_ZERO_RETURN:
         return err_set(e, ERR_MORE, "connection closed by peer");
     case SSL_ERROR_SYSCALL:
-        return err_set(e, ERR_IO, "%s", os_errno != 0 ? dial_strerror(os_errno) : "connection closed by peer");
+        if (os_errno == 0)
+            return err_set(e, ERR_MORE, "connection closed by peer");
+        return err_set(e, ERR_IO, "%s", dial_strerror(os_errno));
     }
     long verified = SSL_get_verify_result(c->ssl);
     if (verified != X509_V_OK && !SSL_is_init_finished(c->ssl))

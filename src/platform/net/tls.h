@@ -29,7 +29,8 @@ void tls_free(struct tls *t); /* accepts NULL */
 /* Makes another SSL_CTX, such as libcurl's, use the trusted CAs of `t`. Reloads changed files, as tls_open does. */
 void tls_share_ca_store(struct tls *t, void *ssl_ctx);
 /* Makes a client's SSL_CTX accept the old servers that Consul's health checks accept: those with 1024-bit keys or
- * without secure renegotiation (RFC 5746) and, if it does not verify the certificate, those that sign with SHA-1. */
+ * without secure renegotiation (RFC 5746) and, if it does not verify the certificate, those that sign with SHA-1.
+ * As in Consul, a trusted certificate need not be a root. */
 void tls_accept_old_servers(void *ssl_ctx, bool is_insecure);
 
 /* Reloads the files if they have changed, as tls_open does. If they are invalid, the previous contents stay in use. */

@@ -10,7 +10,9 @@
 #include <string.h>
 #include <time.h>
 #include <cmocka.h>
+#include <ldns/ldns.h>
 
+#include "base/compat.h"
 #include "dns/io/zone_file.h"
 #include "dns/proto.h"
 
@@ -78,9 +80,12 @@ static void rdata_of_every_type_is_encoded(void **state)
          "04020123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"},
         {"TLSA 3 1 1 d2abde240d7cd3ee6b4b28c54df034b9 7983a1d16e8a410e4561cb106618e971", 52,
          "030101d2abde240d7cd3ee6b4b28c54df034b97983a1d16e8a410e4561cb106618e971"},
+#if HAS_SVCB_SYNTAX
         {"HTTPS 1 . alpn=\"h2,h3\" port=8443 ipv4hint=10.0.0.1", 65,
          "000100000100060268320268330003000220fb000400040a000001"},
         {"SVCB 2 svc alpn=h2", 64, "0002037376630773657276696365056c6f63616c0000010003026832"},
+#endif
+        {"TYPE65 \\# 3 000100", 65, "000100"},
         {"LOC 52 22 23.000 N 4 53 32.000 E -2.00m 0.00m 10000m 10m", 29, "000016138b3cf018810cbce0009895b8"},
         {"HINFO x \"y z\"", 13, "01780379207a"},
         {"URI 10 1 \"ftp://example.com/p\"", 256, "000a00016674703a2f2f6578616d706c652e636f6d2f70"},
@@ -260,7 +265,9 @@ static void invalid_zones_are_rejected(void **state)
         {"@ SOA ns h 1 1 1 1 4294967296\n", "record data: invalid time '4294967296': expected"},
         {"@ SOA ns h 1 1 1 1\n", "example: ns hostmaster"},
         {"a NULL x\n", "z:1: invalid NULL record data"},
+#if HAS_SVCB_SYNTAX
         {"a SVCB 1 b alpn=h2 alpn=h3\n", "z:1: invalid SVCB record data"},
+#endif
         /* Invalid RDATA in the generic \# format. */
         {"a TYPE65280 \\#\n", "record data: \\# must be followed by the RDATA length"},
         {"a TYPE65280 \\# x\n", "record data: \\# must be followed by the RDATA length"},

@@ -84,7 +84,6 @@ static int start_daemon(struct httpd *h, int which)
                               MHD_OPTION_NOTIFY_CONNECTION, peer_notify, h,
                               MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)MEMORY_LIMIT,
                               MHD_OPTION_CONNECTION_LIMIT, 1000000U,
-                              MHD_OPTION_SIGPIPE_HANDLED_BY_APP, 1,
                               tls_option, no_certificate,
                               MHD_OPTION_HTTPS_PRIORITIES, TLS_PRIORITIES,
                               MHD_OPTION_END);

@@ -1,6 +1,6 @@
 /* HTTP, HTTPS, TCP and TLS probes.
  *
- * libcurl provides non-blocking name resolution, TLS and connection reuse. A TLS probe, or a TCP probe of a host
+ * platform/net/curl_loop.h provides name resolution, TLS and connection reuse. A TLS probe, or a TCP probe of a host
  * name, is a CONNECT_ONLY transfer, so all types share one code path and one pool of handles.
  *
  * control/health/io/request.h builds the requests and evaluates the response. Each redirect is a further transfer
@@ -20,6 +20,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "base/compat.h"
 #include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/list.h"
@@ -40,9 +41,7 @@
 #define CACHING_SHARDS  8     /* shards reserved for HTTPS checks and checks that name a host */
 #define SHARD_IDLE_MIN  8     /* minimum capacity of each shard's idle connection cache */
 #define POOL_MAX        128   /* maximum number of spare libcurl handles kept for reuse */
-#define CA_CACHE_S      3600L /* how long libcurl caches the CA certificates */
 #define TEST_TIMEOUT_MS 10000 /* of a concurrency test, so that a target that was blocked can still send its response */
-#define DNS_CACHE_S     60L   /* how long libcurl caches a resolved host name */
 
 struct probe_transfer {
     struct list link; /* in net->running or net->spare */
@@ -53,6 +52,7 @@ struct probe_transfer {
     struct hold *hold;  /* NULL unless the transfer may reuse a connection and leave one open */
     long tested_status; /* 0 for a probe. A concurrency test expects this HTTP status, and has no request.spec. */
     struct connect_watch connect;
+    struct compat_peer_check peer_check;
     int fd;                       /* the socket that this transfer opened last, or -1 */
     struct probe_request request; /* valid while the transfer is running */
     const char *denial;           /* why the guard rejected an address, or NULL */
@@ -70,6 +70,7 @@ struct probe_net {
     struct holds holds;
     uint64_t seed;
     char *ca_file;
+    struct tls *trust;          /* the CA certificates, or NULL until a probe needs them */
     struct list running, spare; /* transfers */
     size_t n_spare;
     struct lookups *lookups;
@@ -208,20 +209,27 @@ static int close_socket(void *arg, curl_socket_t fd)
     return close(fd);
 }
 
-/* Called by libcurl once it is connected. Aborts the transfer if the guard denies the address. A reused connection may
+/* Called before a request is sent. Returns false if the guard denies the connection's address. A reused connection may
  * have been opened by a more privileged check, or before a reload. */
-static int before_request(void *arg, char *address, char *local_address, int port, int local_port)
+static bool allows_peer(void *arg, const char *address, uint16_t port)
 {
     struct probe_transfer *t = arg;
-    t->denial = target_denial(&t->request.target, address, (uint16_t)port);
-    return t->denial == NULL ? CURL_PREREQFUNC_OK : CURL_PREREQFUNC_ABORT;
+    t->denial = target_denial(&t->request.target, address, port);
+    return t->denial == NULL;
 }
 
-/* Called by libcurl before a TLS handshake, with its SSL_CTX and the transfer. */
+/* Called by libcurl before a TLS handshake, with its SSL_CTX and the transfer. Supplies the CA
+ * certificates, because loading them for each connection would block for 14 ms or more. */
 static CURLcode on_tls_context(CURL *easy, void *ctx, void *arg)
 {
     const struct probe_transfer *t = arg;
+    struct probe_net *n = t->owner;
     tls_accept_old_servers(ctx, t->is_insecure);
+    if (t->is_insecure)
+        return CURLE_OK;
+    if (n->trust == NULL && tls_new(&(struct tls_files){.ca = n->ca_file}, &n->trust, NULL) != 0)
+        return CURLE_SSL_CACERT_BADFILE;
+    tls_share_ca_store(n->trust, ctx);
     return CURLE_OK;
 }
 
@@ -234,33 +242,26 @@ static bool set_tls_policy(struct probe_transfer *t)
 }
 
 /* Sets the libcurl options that all probes share. Returns false if libcurl rejects one. */
-static bool set_common(const struct probe_net *n, struct probe_transfer *t)
+static bool set_common(struct probe_transfer *t)
 {
     CURL *e = t->easy;
-    bool is_set = curl_easy_setopt(e, CURLOPT_PRIVATE, t) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, t) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, close_socket) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, t->owner) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_PREREQFUNCTION, before_request) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_PREREQDATA, t) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
-                  /* Otherwise ending a transfer blocks until its resolver thread exits. */
-                  curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_PROTOCOLS_STR, "http,https") == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L) == CURLE_OK &&
-                  /* An empty proxy overrides the proxy environment variables. */
-                  curl_easy_setopt(e, CURLOPT_PROXY, "") == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_USERAGENT, PACKAGE_NAME "/" PACKAGE_VERSION) == CURLE_OK &&
-                  /* With CAPATH, libcurl reloads all certificates for each connection, which blocks for 14 ms. A CA
-                   * file is cached. */
-                  curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
-                  curl_easy_setopt(e, CURLOPT_CA_CACHE_TIMEOUT, CA_CACHE_S) == CURLE_OK;
-    if (is_set && n->ca_file != NULL)
-        is_set = curl_easy_setopt(e, CURLOPT_CAINFO, n->ca_file) == CURLE_OK;
-    return is_set && set_tls_policy(t);
+    t->peer_check = (struct compat_peer_check){.easy = e, .allows = allows_peer, .arg = t};
+    return compat_check_peers(&t->peer_check) && set_tls_policy(t) &&
+           curl_easy_setopt(e, CURLOPT_PRIVATE, t) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, t) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, close_socket) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, t->owner) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L) == CURLE_OK &&
+           /* An empty proxy overrides the proxy environment variables. */
+           curl_easy_setopt(e, CURLOPT_PROXY, "") == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_USERAGENT, PACKAGE_NAME "/" PACKAGE_VERSION) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_DNS_CACHE_TIMEOUT, 0L) == CURLE_OK && /* curl_loop caches names. */
+           curl_easy_setopt(e, CURLOPT_CAINFO, NULL) == CURLE_OK &&          /* See on_tls_context. */
+           curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK;
 }
 
 /* Takes a spare transfer, or creates one. The result is in no list. Returns NULL if out of memory. */
@@ -278,7 +279,7 @@ static struct probe_transfer *transfer_get(struct probe_net *n)
     list_init(&t->link);
     t->owner = n;
     t->easy = curl_easy_init();
-    if (t->easy == NULL || !set_common(n, t)) {
+    if (t->easy == NULL || !set_common(t)) {
         transfer_free(t);
         return NULL;
     }
@@ -291,7 +292,7 @@ static curl_done_fn on_done;
  *
  * libcurl 7.88 scans all cached connections every second and again for each dead one, and scans its DNS cache for each
  * transfer. With 10,000 targets in one handle, a probe costs 1 ms and a failure of all targets takes minutes. Targets
- * are therefore spread over many shards without DNS caching. Those that need cached CA certificates or lookups share a
+ * are therefore spread over many shards without DNS caching. Those that need cached TLS sessions or lookups share a
  * few separate shards. */
 static int get_or_create_shard(struct probe_net *n, const struct probe_request *r, struct curl_loop **out)
 {
@@ -313,7 +314,7 @@ static int get_or_create_shard(struct probe_net *n, const struct probe_request *
 
 /* Sets the libcurl options for TLS and for the connection. A TLS check, or one in Consul's mode, resumes no TLS
  * session, which would hide an expired certificate. Returns false if out of memory. */
-static bool set_connection_options(const struct probe_net *n, struct probe_transfer *t, uint64_t now_ms)
+static bool set_connection_options(const struct probe_net *n, struct probe_transfer *t)
 {
     const struct probe_request *r = &t->request;
     long verifies_peer = !r->spec->is_insecure;
@@ -322,18 +323,13 @@ static bool set_connection_options(const struct probe_net *n, struct probe_trans
     long resumes_session = !connects_only && !r->spec->is_consul;
     long is_fresh = t->hold == NULL || t->must_reconnect;
     long closes = t->hold == NULL || idle_is_full(n->connections, r->target.has_large_token);
-    long dns_cache_s = 0;
-    if (target_needs_lookup(&r->target, r->host))
-        dns_cache_s = DNS_CACHE_S;
     return curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, verifies_peer) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, verifies_host) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_SSL_ENABLE_ALPN, (long)!connects_only) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_SSL_SESSIONID_CACHE, resumes_session) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_FRESH_CONNECT, is_fresh) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_FORBID_REUSE, closes) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_DNS_CACHE_TIMEOUT, dns_cache_s) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, connects_only) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_TIMEOUT_MS, (long)(t->deadline_ms - now_ms)) == CURLE_OK;
+           curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, connects_only) == CURLE_OK;
 }
 
 /* Sends the current request. Returns 0 or ERR_NOMEM. */
@@ -351,9 +347,12 @@ static int transfer_start(struct probe_net *n, struct probe_transfer *t, uint64_
         return ERR_NOMEM;
     if (!request_apply(&t->request, t->easy))
         return ERR_NOMEM;
-    if (!set_connection_options(n, t, now_ms))
+    if (!set_connection_options(n, t))
         return ERR_NOMEM;
-    return curl_loop_add(t->loop, t->easy);
+    const struct curl_destination to = {.host = target_address(&t->request.target, t->request.host),
+                                        .port = (uint16_t)t->request.port,
+                                        .timeout_ms = t->deadline_ms - now_ms};
+    return curl_loop_add_to(t->loop, t->easy, &to);
 }
 
 /* Sets the transfer's error message and returns `code`. It does not end the probe. */
@@ -467,7 +466,7 @@ static void report_cost(struct probe_net *n, const struct probe_transfer *t, CUR
 static CURLcode corrected_code(struct probe_transfer *t, CURLcode code, long http_status)
 {
     const struct probe_request *r = &t->request;
-    if (r->body.failed)
+    if (r->body.failed || r->location.failed)
         return CURLE_OUT_OF_MEMORY;
 
     curl_off_t responded_us = 0;
@@ -563,7 +562,7 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
     report_cost(n, t, code);
     const char *location = NULL;
     if (code == CURLE_OK)
-        location = request_location(&t->request, easy, http_status);
+        location = request_location(&t->request, http_status);
     if (location != NULL) {
         code = follow(n, t, http_status, location);
         if (code == CURLE_OK)
@@ -646,6 +645,7 @@ void probe_net_free(struct probe_net *n)
     for (size_t i = 0; i < SHARDS; i++)
         curl_loop_free(n->shards[i]);
     holds_fini(&n->holds);
+    tls_free(n->trust);
     free(n->ca_file);
     free(n);
 }

@@ -2,15 +2,18 @@
 #include "config.h" /* _GNU_SOURCE */
 #include "control/health/io/request.h"
 
+#include <ctype.h>
 #include <openssl/evp.h>
 #include <stdio.h>
 #include <string.h>
 
+#include "base/compat.h"
 #include "base/minmax.h"
 #include "base/text/number.h"
 #include "control/health/io/result.h"
 
 #define BASIC                    "Authorization: Basic "
+#define LOCATION                 "Location:"
 #define HEADER_MAX               (2 * CHECK_SPEC_TEXT_MAX) /* allows for Base64 */
 #define SECRET_MIN               4 /* Shorter parts of a header value would match ordinary text. */
 #define REDIRECT_STATUSES        "301,302,303,307,308"
@@ -98,23 +101,22 @@ static void reset_exchange(struct probe_request *r)
     r->is_header_complete = false;
     r->body_len = 0;
     buf_reset(&r->body);
+    buf_reset(&r->location);
 }
 
 void request_fini(struct probe_request *r)
 {
     reset_exchange(r);
     buf_fini(&r->body);
+    buf_fini(&r->location);
     curl_url_cleanup(r->url);
 }
 
-const char *request_location(const struct probe_request *r, CURL *easy, long status)
+const char *request_location(struct probe_request *r, long status)
 {
     if (r->spec->redirects == 0 || !check_statuses_contain(REDIRECT_STATUSES, (unsigned)status))
         return NULL;
-    struct curl_header *location;
-    if (curl_easy_header(easy, "Location", 0, CURLH_HEADER, -1, &location) != CURLHE_OK)
-        return NULL;
-    return location->value;
+    return r->location.len > 0 ? buf_cstr(&r->location) : NULL;
 }
 
 int request_redirect(struct probe_request *r, long status, const char *location)
@@ -151,12 +153,29 @@ static bool get_credentials(const struct check_spec *spec, char plain[CHECK_SPEC
 
 /* ── responses ── */
 
-/* Called by libcurl for each line of a response header. It tracks only whether the header is complete. */
+/* Keeps the value of a header line, without the white space around it, if the line is the first Location. */
+static void keep_location(struct probe_request *r, const char *line, size_t len)
+{
+    size_t start = strlen(LOCATION);
+    if (r->location.len > 0 || len < start || strncasecmp(line, LOCATION, start) != 0)
+        return;
+    while (start < len && isspace((unsigned char)line[start]))
+        start++;
+    while (len > start && isspace((unsigned char)line[len - 1]))
+        len--;
+    buf_append(&r->location, line + start, len - start);
+}
+
+/* Called by libcurl for each line of a response header or trailer. */
 static size_t on_header(char *line, size_t size, size_t len, void *arg)
 {
     struct probe_request *r = arg;
-    if (len >= 5 && memcmp(line, "HTTP/", 5) == 0) /* The previous header was that of a 1xx response. */
+    if (len >= 5 && memcmp(line, "HTTP/", 5) == 0) { /* The previous header was that of a 1xx response. */
         r->is_header_complete = false;
+        buf_reset(&r->location);
+    }
+    if (!r->is_header_complete)
+        keep_location(r, line, len);
     bool is_empty_line = len > 0 && (*line == '\r' || *line == '\n');
     if (is_empty_line)
         r->is_header_complete = true;

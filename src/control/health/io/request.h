@@ -25,6 +25,7 @@ struct probe_request {
     bool is_header_complete;
     size_t body_len, keep_len; /* `keep_len` is REQUEST_BODY_MAX only if the check has `match`. */
     struct buf body;           /* at most `keep_len` of the `body_len` bytes received */
+    struct buf location;       /* the value of that header, or empty */
 };
 
 /* Builds the first URL. Returns 0, ERR_NOMEM, or ERR_BADARG if libcurl rejects it. */
@@ -32,8 +33,8 @@ int request_init(struct probe_request *r) MUST_CHECK;
 void request_fini(struct probe_request *r);
 /* Configures `easy` to send the current request, and to pass the response to `r`. */
 bool request_apply(struct probe_request *r, CURL *easy);
-/* Returns the location of a redirect that the check follows, or NULL. Valid until `easy` is used again. */
-const char *request_location(const struct probe_request *r, CURL *easy, long status);
+/* Returns the location of a redirect that the check follows, or NULL. Valid until the next request_apply. */
+const char *request_location(struct probe_request *r, long status);
 /* Advances to the next request. Returns 0, ERR_NOMEM, or ERR_BADARG if the location is not an HTTP or HTTPS URL. */
 int request_redirect(struct probe_request *r, long status, const char *location) MUST_CHECK;
 /* Storage for the texts of a result. */

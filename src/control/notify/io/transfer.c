@@ -296,7 +296,6 @@ static bool set_common(struct transfer *t)
            curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, close_socket) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, t) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_QUICK_EXIT, 1L) == CURLE_OK && /* do not wait for resolver threads */
            curl_easy_setopt(e, CURLOPT_PROXY, "") == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CAINFO, NULL) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
@@ -350,7 +349,6 @@ static bool set_mail(struct transfer *t)
     curl_loop_stay_connected(t->loop);
     return curl_easy_setopt(t->easy, CURLOPT_CONNECT_ONLY, 1L) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_URL, url) == CURLE_OK &&
-           curl_easy_setopt(t->easy, CURLOPT_PROTOCOLS_STR, "smtp,smtps") == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_USE_SSL, starttls) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, verify_peer) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, verify_host) == CURLE_OK &&
@@ -455,9 +453,8 @@ static bool set_webhook(struct transfer *t)
     const char *method = NULL; /* POST */
     if (t->delivery->owner->config->format == CONFIG_FORMAT_MATRIX)
         method = "PUT";
-    return curl_easy_setopt(t->easy, CURLOPT_PROTOCOLS_STR, "http,https") == CURLE_OK &&
-           /* Redaction searches for the configured path, so libcurl must not normalise it. */
-           curl_easy_setopt(t->easy, CURLOPT_PATH_AS_IS, 1L) == CURLE_OK &&
+    /* Redaction searches for the configured path, so libcurl must not normalise it. */
+    return curl_easy_setopt(t->easy, CURLOPT_PATH_AS_IS, 1L) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_USERAGENT, PACKAGE_NAME "/" PACKAGE_VERSION) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_HTTPHEADER, t->headers) == CURLE_OK &&

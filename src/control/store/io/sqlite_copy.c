@@ -215,7 +215,7 @@ int sqlite_copy_read(struct sqlite_copy *c, uint64_t max_age_ms, store_record_fn
         return os_error(c->path, e);
     sqlite3 *db;
     struct sqlite_audit audit = {0};
-    int code = sqlite3_open_v2(c->path, &db, SQLITE_OPEN_READONLY | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE, NULL);
+    int code = sqlite_connect(c->path, &db, SQLITE_OPEN_READONLY, NULL);
     if (code == SQLITE_OK)
         code = sqlite3_exec(db, "PRAGMA trusted_schema = OFF; PRAGMA cell_size_check = ON", NULL, NULL, NULL);
     int rc;

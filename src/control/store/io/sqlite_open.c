@@ -21,7 +21,6 @@
 #define WAL_SIZE_LIMIT "67108864" /* bytes of the WAL retained after a checkpoint */
 #define CACHE_KIB      "16384"
 #define HEADER_SIZE    100 /* bytes in the header of an SQLite file */
-#define OPEN_FLAGS     (SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE)
 
 /* What is on the disk before SQLite touches it. */
 struct prior_state {
@@ -97,7 +96,7 @@ static void disconnect(struct sqlite_database *d)
  * disk space nor write permission, but other programs cannot read the database until it is closed. */
 static int connect_to(struct sqlite_database *d, const char *name, int flags, const char *vfs, bool is_exclusive)
 {
-    int code = sqlite3_open_v2(name, &d->db, flags | OPEN_FLAGS, vfs);
+    int code = sqlite_connect(name, &d->db, flags, vfs);
     if (code != SQLITE_OK)
         return code;
     (void)sqlite3_busy_timeout(d->db, BUSY_MS);

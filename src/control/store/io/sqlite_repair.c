@@ -94,8 +94,7 @@ static bool has_intact_rows(const struct sqlite_audit *a)
 /* Opens and audits the original. Its header may be damaged, so any intact row also proves that it is a store. */
 static int open_original(struct repair *r, struct err *e)
 {
-    const int flags = SQLITE_OPEN_READWRITE | SQLITE_OPEN_NOMUTEX | SQLITE_OPEN_EXRESCODE;
-    if (sqlite3_open_v2(r->path, &r->original, flags, NULL) != SQLITE_OK)
+    if (sqlite_connect(r->path, &r->original, SQLITE_OPEN_READWRITE, NULL) != SQLITE_OK)
         return sqlite_error(r->original, r->path, e);
     (void)sqlite3_db_config(r->original, SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, 1, (int *)NULL);
     /* With this, SQLite reads what it can of a truncated file or a damaged schema. */

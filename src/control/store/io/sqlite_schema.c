@@ -129,6 +129,14 @@ static int read_identity(sqlite3 *db, const char *path, struct file_identity *ou
     return rc;
 }
 
+int sqlite_connect(const char *path, sqlite3 **db, int flags, const char *vfs)
+{
+    int code = sqlite3_open_v2(path, db, flags | SQLITE_OPEN_NOMUTEX, vfs);
+    if (code != SQLITE_OK)
+        return sqlite3_extended_errcode(*db);
+    return sqlite3_extended_result_codes(*db, 1);
+}
+
 uint64_t sqlite_new_registry_id(void)
 {
     return random_u64() | 1;

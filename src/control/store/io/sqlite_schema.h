@@ -11,6 +11,8 @@
 
 #define SQLITE_PATH_MAX (PATH_MAX + 40) /* buffer size for the path of a database with any of its suffixes */
 
+/* Like sqlite3_open_v2, for a connection that one thread uses and that returns extended result codes. */
+int sqlite_connect(const char *path, sqlite3 **db, int flags, const char *vfs);
 /* Returns a random registry ID that is not 0. */
 uint64_t sqlite_new_registry_id(void);
 /* Creates the tables in an empty database, in one transaction. Returns an SQLite result code. After an error, closing

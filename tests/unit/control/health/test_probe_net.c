@@ -22,11 +22,21 @@
 #include "control/health/io/lookups.h"
 #include "tests/lib/fakes/http_target.h"
 #include "tests/unit/control/health/probe_fixture.h"
+#include "base/array.h"
+#include "platform/net/curl_loop.h"
 
 struct fixture {
     struct probe_fixture probes;
     struct http_target *target;
+    unsigned n_threads; /* before the test */
 };
+
+static unsigned count_threads(void)
+{
+    struct stat tasks;
+    assert_int_equal(stat("/proc/self/task", &tasks), 0);
+    return (unsigned)tasks.st_nlink - 2;
+}
 
 static int setup(void **state)
 {
@@ -34,6 +44,7 @@ static int setup(void **state)
     fixture_init(&f->probes, (struct prober_options){.ca_file = NULL});
     f->target = http_target_new(f->probes.loop, AF_INET);
     f->probes.spec->port = http_target_port(f->target);
+    f->n_threads = count_threads();
     *state = f;
     return 0;
 }
@@ -43,6 +54,8 @@ static int teardown(void **state)
     struct fixture *f = *state;
     http_target_free(f->target);
     fixture_fini(&f->probes);
+    while (count_threads() > f->n_threads) /* Lookup threads would confuse the leak check and the next test. */
+        sched_yield();
     free(f);
     return 0;
 }
@@ -371,10 +384,15 @@ static void prober_free_cancels_probes(void **state)
 
 /* ── host names: a fake getaddrinfo() knows only loopback and here.test; slow.test blocks until released ── */
 
+static _Atomic unsigned n_lookups; /* of here.test */
 static sem_t may_answer;
 
 int getaddrinfo(const char *node, const char *service, const struct addrinfo *hints, struct addrinfo **out)
 {
+    if (strstr(node, ".test") != NULL && (hints->ai_flags & AI_NUMERICHOST) != 0)
+        return EAI_NONAME;
+    if (strcmp(node, "here.test") == 0)
+        n_lookups++;
     if (strcmp(node, "slow.test") == 0)
         sem_wait(&may_answer);
     struct {
@@ -422,11 +440,33 @@ static void host_names_are_resolved(void **state)
     fixture_expect(&f->probes, with_host(tcp(0), "nowhere.test"), CHECK_CRITICAL, "cannot resolve nowhere.test");
 }
 
-static unsigned count_threads(void)
+/* The guard sees no new socket if libcurl reuses the connection of a more privileged check. */
+static void denied_probe_sends_nothing_on_an_open_connection(void **state)
 {
-    struct stat tasks;
-    assert_int_equal(stat("/proc/self/task", &tasks), 0);
-    return (unsigned)tasks.st_nlink - 2;
+    struct fixture *f = *state;
+    hold_a_connection(f, f->target);
+    f->probes.spec->is_by_admin = false;
+    const struct fixture_result *r = fixture_probe(&f->probes, adaptive("/ok"));
+    assert_non_null(strstr(r->output, "denied: "));
+    assert_int_equal(r->status, CHECK_CRITICAL);
+    fixture_expect(&f->probes, with_host(http("/ok"), "here.test"), CHECK_CRITICAL, r->output);
+    assert_int_equal(http_target_requests(f->target), 2);
+}
+
+static void host_names_are_cached(void **state)
+{
+    struct fixture *f = *state;
+    n_lookups = 0;
+    for (unsigned i = 0; i < 3; i++)
+        fixture_expect(&f->probes, with_host(tcp(0), "here.test"), CHECK_PASSING, "connected");
+    assert_int_equal(n_lookups, 1);
+}
+
+static void localhost_needs_no_resolver(void **state)
+{
+    struct fixture *f = *state;
+    fixture_expect(&f->probes, with_host(http("/ok"), "localhost"), CHECK_PASSING, "HTTP 200");
+    fixture_expect(&f->probes, with_host(http("/ok"), "web.LOCALHOST"), CHECK_PASSING, "HTTP 200");
 }
 
 /* An unresponsive name server must not block the event loop. The probe times out while the resolver thread is still
@@ -434,22 +474,55 @@ static unsigned count_threads(void)
 static void slow_resolver_does_not_block(void **state)
 {
     struct fixture *f = *state;
-    unsigned before = count_threads();
     assert_int_equal(sem_init(&may_answer, 0, 0), 0);
     struct check_spec s = with_host(http("/ok"), "slow.test");
     s.timeout_ms = 100;
     fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 100ms");
-    assert_int_equal(count_threads(), before + 1);
+    assert_int_equal(count_threads(), f->n_threads + 1);
     sem_post(&may_answer);
-    while (count_threads() > before) /* Wait for the resolver thread, or the leak check runs too early. */
-        sched_yield();
+}
+
+static void on_transfer_done(void *arg, CURL *easy, CURLcode code)
+{
+    *(int *)arg = (int)code;
+}
+
+/* Notifiers name their host only in the URL. Cancelling their transfer must not wait for the resolver either. */
+static void transfers_look_up_the_host_of_their_url(void **state)
+{
+    static const struct {
+        const char *host;
+        int code; /* or -1 if the lookup hangs */
+    } rows[] = {{"here.test", CURLE_OK}, {"nowhere.test", CURLE_COULDNT_RESOLVE_HOST}, {"slow.test", -1}};
+    struct fixture *f = *state;
+    assert_int_equal(sem_init(&may_answer, 0, 0), 0);
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        int code = -1;
+        char url[64];
+        struct curl_loop *transfers;
+        assert_int_equal(curl_loop_new(f->probes.loop, 1, on_transfer_done, &code, &transfers), 0);
+        CURL *easy = curl_easy_init();
+        snprintf(url, sizeof(url), "http://%s:%u/ok", rows[i].host, http_target_port(f->target));
+        curl_easy_setopt(easy, CURLOPT_URL, url);
+        curl_easy_setopt(easy, CURLOPT_PROXY, "");
+        curl_easy_setopt(easy, CURLOPT_CONNECT_ONLY, 1L);
+        assert_int_equal(curl_loop_add(transfers, easy), 0);
+        ev_run(f->probes.loop, EVRUN_NOWAIT);
+        while (code == -1 && rows[i].code != -1)
+            ev_run(f->probes.loop, EVRUN_ONCE);
+        assert_int_equal(code, rows[i].code);
+        if (code == -1)
+            curl_loop_remove(transfers, easy);
+        curl_easy_cleanup(easy);
+        curl_loop_free(transfers);
+    }
+    sem_post(&may_answer);
 }
 
 /* The number of hung lookups is limited. Reaching the limit affects neither IP addresses nor other services. */
 static void hung_lookups_are_limited(void **state)
 {
     struct fixture *f = *state;
-    unsigned before = count_threads();
     assert_int_equal(sem_init(&may_answer, 0, 0), 0);
     struct check_spec s = with_host(http("/ok"), "slow.test");
     s.timeout_ms = 1;
@@ -468,8 +541,6 @@ static void hung_lookups_are_limited(void **state)
     fixture_expect(&f->probes, http("/ok"), CHECK_PASSING, "HTTP 200");
     for (unsigned i = 0; i < LOOKUPS_ABANDONED_MAX; i++)
         sem_post(&may_answer);
-    while (count_threads() > before)
-        sched_yield();
 }
 
 /* ── https ── */
@@ -545,7 +616,7 @@ static void https_verifies_the_certificate(void **state)
     without_ca.spec->port = server.port;
     const struct fixture_result *r = fixture_probe(&without_ca, s);
     assert_int_equal(r->status, CHECK_CRITICAL);
-    assert_non_null(strstr(r->output, "self-signed certificate"));
+    assert_non_null(strstr(r->output, "signed certificate")); /* "self-signed", or "self signed" */
     struct check_spec insecure = s;
     insecure.is_insecure = true;
     fixture_expect(&without_ca, insecure, CHECK_PASSING, "HTTP 200");
@@ -604,6 +675,10 @@ int main(void)
         TEST(prober_free_cancels_probes),
         TEST(host_names_are_resolved),
         TEST(slow_resolver_does_not_block),
+        TEST(denied_probe_sends_nothing_on_an_open_connection),
+        TEST(host_names_are_cached),
+        TEST(localhost_needs_no_resolver),
+        TEST(transfers_look_up_the_host_of_their_url),
         TEST(hung_lookups_are_limited),
         cmocka_unit_test(https_verifies_the_certificate),
         cmocka_unit_test(missing_ca_file_is_rejected),
