@@ -57,6 +57,7 @@ libcli_a_SOURCES = \
 	src/cli/doctor/shares.h \
 	src/cli/doctor/snippet.c \
 	src/cli/doctor/snippet.h \
+	src/cli/doctor/virtual.c \
 	src/cli/export/catalog.c \
 	src/cli/export/catalog.h \
 	src/cli/export/export.c \
@@ -65,14 +66,21 @@ libcli_a_SOURCES = \
 	src/cli/export/format.h \
 	src/cli/export/format_balancers.c \
 	src/cli/export/format_hosts.c \
+	src/cli/export/format_nftables.c \
 	src/cli/export/format_prometheus.c \
 	src/cli/export/format_services.c \
 	src/cli/export/format_zone.c \
 	src/cli/export/formats.c \
+	src/cli/export/loader.c \
+	src/cli/export/loader.h \
+	src/cli/export/netfilter.c \
+	src/cli/export/netfilter.h \
 	src/cli/export/output.c \
 	src/cli/export/output.h \
 	src/cli/export/static_records.c \
 	src/cli/export/static_records.h \
+	src/cli/export/virtual.c \
+	src/cli/export/virtual.h \
 	src/cli/input/endpoint.c \
 	src/cli/input/endpoint.h \
 	src/cli/input/instance.c \

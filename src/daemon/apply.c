@@ -83,6 +83,8 @@ static int apply_names(struct server *s, const struct inputs *in)
         .n_clusters = in->names.n_clusters,
         .own_subdomain = c->own_subdomain,
         .has_failover = has_failover(c),
+        .services = c->services,
+        .n_services = c->n_services,
         .serial_clock = s->time,
         .regions = {.regions = c->regions,
                     .n = c->n_regions,

@@ -243,6 +243,17 @@ static int check_anonymous(const struct config *current, const struct config *ne
     return 0;
 }
 
+/* An older node would reject the settings as a whole, and would not serve the virtual names. */
+static int check_features(const struct server *s, const struct ini_file *shared, struct err *e)
+{
+    if (nodes_may_use(s->node.nodes, FEATURE_VIRTUAL))
+        return 0;
+    for (const struct ini_section *section = shared->first; section != NULL; section = section->next)
+        if (section->section == &service_section && ini_value(section, "virtual") != NULL)
+            return ini_error(section, "virtual", e, "all nodes of the cluster must first be upgraded to 1.1");
+    return 0;
+}
+
 /* Loads this node's files with the proposed settings, as a reload would, and discards the result. */
 static int try_load(const struct server *s, const struct proposal *p, const struct shared_request *q, struct err *e)
 {
@@ -305,6 +316,8 @@ static int propose(struct server *s, const struct shared_request *q, struct prop
         rc = shared_keep_secrets(p->ini, ini_of(p->published), e);
     if (rc == 0)
         rc = check_rights_syntax(p->ini, e);
+    if (rc == 0)
+        rc = check_features(s, p->ini, e);
     if (rc == 0)
         rc = try_load(s, p, q, e);
     if (rc == 0)

@@ -6,6 +6,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #include "base/duration.h"
 #include "base/minmax.h"
@@ -14,6 +15,7 @@
 #include "base/text/nearest.h"
 #include "model/registry/cluster/host.h"
 #include "model/registry/port_set.h"
+#include "nameserver/publish/virtual.h"
 
 #define AGE_TEXT_MAX   (sizeof("for at least ") + DURATION_TEXT_MAX)
 #define ROWS_MAX       1000              /* registered instances listed, and likewise expired ones */
@@ -430,6 +432,39 @@ static void describe_balancing(struct explanation *x, const char *name)
     add_sentence(x, "Proxies, gRPC and other clients that need every address must use all.%.255s", name);
 }
 
+/* Returns true if the full name is that of the virtual address. */
+static bool is_virtual_name(const struct config_virtual *v, const char *full_name)
+{
+    char start[sizeof(v->name)];
+    CSTR_COPY_N(start, full_name, strlen(v->name));
+    return label_equal(start, v->name) && full_name[strlen(v->name)] == '.';
+}
+
+/* Adds a sentence for each virtual address of the service: those of the name `of_name`, or all for NULL.
+ * Returns whether there was any. */
+static bool describe_virtuals(struct explanation *x, const char *of_name)
+{
+    size_t n = 0;
+    bool has_any = false;
+    const struct config_virtual *all =
+        x->service != NULL ? publish_virtuals(x->rq->publisher, x->service->name, &n) : NULL;
+    for (size_t i = 0; i < n; i++) {
+        char address[IP_ENDPOINT_TEXT_MAX];
+        struct virtual_targets targets;
+        if (of_name != NULL && !is_virtual_name(&all[i], of_name))
+            continue;
+        if (publish_virtual_targets(x->rq->publisher, &all[i], NULL, 0, &targets) != 0)
+            x->w->out->failed = true;
+        add_sentence(x, "%s has the address %s, which leads to %zu instance%s on hosts that run rollcall-virtual.",
+                     all[i].name, ip_endpoint_text(&all[i].at, address), targets.n, targets.n == 1 ? "" : "s");
+        if (targets.n_unusable > 0)
+            add_sentence(x, "It omits %u without a port or a usable address of its family.", targets.n_unusable);
+        free(targets.items);
+        has_any = true;
+    }
+    return has_any;
+}
+
 /* Says where the data comes from on a cluster node that has lost etcd. */
 static void describe_outage(struct explanation *x)
 {
@@ -450,8 +485,11 @@ static void write_sentences(struct explanation *x, const char *full_name, const 
         const struct instance *i = x->match.at_address[k];
         add_sentence(x, "The instance %s of %s is registered at this address.", i->spec->id, i->service->name);
     }
-    if (x->match.n_at_address == 0)
+    bool is_virtual = x->match.is_static && describe_virtuals(x, full_name);
+    if (x->match.n_at_address == 0 && !is_virtual) {
         describe_name(x);
+        describe_virtuals(x, NULL);
+    }
     if (x->match.is_balanced)
         describe_balancing(x, full_name);
     if (x->n_registered > ROWS_MAX || x->n_expired > ROWS_MAX)

@@ -13,6 +13,7 @@
 #include "model/registry/changelog.h"
 
 struct alert_tracker;
+struct config_virtual;
 struct notify;
 
 /* The server's state, and the client to which it is shown. All pointers are borrowed. */
@@ -48,6 +49,9 @@ void render_service(struct writer *w, const struct render_context *context, cons
 void render_vanished_services(struct writer *w, const struct render_context *context);
 /* Writes an array with the routing of each region's clients. It is empty if `s` is NULL. */
 void render_regions(struct writer *w, const char *key, const struct render_context *context, const struct service *s);
+/* Writes a virtual address with its targets for a host, whose address has 4 or 16 bytes, or 0 if it is unknown. */
+void render_virtual(struct writer *w, const struct render_context *context, const struct config_virtual *v,
+                    const uint8_t *host, size_t host_len);
 
 /* ── instance.c ── */
 

@@ -1,6 +1,8 @@
 /* Describes services and their routing by region. */
+#include <stdlib.h>
+
 #include "control/notify/alerts.h"
-#include "nameserver/publish/publish.h"
+#include "nameserver/publish/virtual.h"
 #include "api/render/render.h"
 
 /* Returns the number of instances that would be served if their host names had addresses. `s` may be NULL. */
@@ -36,6 +38,23 @@ static void write_spillover(struct writer *w, const struct publisher *p, const s
     writer_close_array(w);
 }
 
+/* Writes a map from the service's virtual addresses to their names, unless it has none. */
+static void write_virtuals(struct writer *w, const struct publisher *p, const char *service)
+{
+    char text[IP_ENDPOINT_TEXT_MAX];
+    size_t n;
+    const struct config_virtual *all = publish_virtuals(p, service, &n);
+
+    if (n == 0)
+        return;
+    writer_open_map(w, "virtual");
+    for (size_t i = 0; i < n; i++) {
+        writer_key(w, ip_endpoint_text(&all[i].at, text));
+        writer_text(w, NULL, all[i].name);
+    }
+    writer_close_map(w);
+}
+
 void render_service_fields(struct writer *w, const struct render_context *context, const char *name,
                            const struct service *s)
 {
@@ -56,6 +75,7 @@ void render_service_fields(struct writer *w, const struct render_context *contex
     writer_number(w, "revision", revision);
     writer_number(w, "protection_ms", protection_ms);
     write_spillover(w, context->publisher, s);
+    write_virtuals(w, context->publisher, name);
     const struct override *o = registry_service_override(context->registry, name);
     if (o != NULL)
         writer_text(w, "override_answer", answer_mode_names[o->answer]);
@@ -114,4 +134,28 @@ void render_regions(struct writer *w, const char *key, const struct render_conte
         writer_close_map(w);
     }
     writer_close_array(w);
+}
+
+void render_virtual(struct writer *w, const struct render_context *context, const struct config_virtual *v,
+                    const uint8_t *host, size_t host_len)
+{
+    char text[IP_ENDPOINT_TEXT_MAX];
+    struct virtual_targets targets;
+
+    if (publish_virtual_targets(context->publisher, v, host, host_len, &targets) != 0)
+        w->out->failed = true;
+    writer_open_map(w, NULL);
+    writer_text(w, "name", v->name);
+    writer_text(w, "address", ip_endpoint_text(&v->at, text));
+    writer_number(w, "unusable", targets.n_unusable);
+    writer_open_array(w, "targets");
+    for (size_t i = 0; i < targets.n; i++) {
+        writer_open_map(w, NULL);
+        writer_text(w, "address", ip_endpoint_text(&targets.items[i].at, text));
+        writer_number(w, "weight", targets.items[i].weight);
+        writer_close_map(w);
+    }
+    writer_close_array(w);
+    writer_close_map(w);
+    free(targets.items);
 }

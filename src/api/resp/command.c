@@ -54,6 +54,8 @@ static const struct command table[] = {
      "explains a name, or lists the services whose instances all expired", command_explain},
     {"REGIONS", 2, 2, RIGHT_READ, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<service>",
      "shows which regions serve the clients of each region", command_regions},
+    {"VIRTUAL", 1, 2, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "[<service>]",
+     "lists the virtual addresses, with the instances to which they lead this client", command_virtual},
     {"NODES", 1, 1, RIGHT_ANY, COMMAND_READS, "", "lists the nodes of the cluster", command_nodes},
     {"ZONE", 2, 3, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<domain> [<cursor>]",
      "lists the static records of a domain", command_zone},

@@ -160,6 +160,19 @@ enum command_outcome command_regions(struct command_call *call)
     return COMMAND_REPLIED;
 }
 
+/* ── VIRTUAL ── */
+
+/* VIRTUAL [<service>]: lists the virtual addresses of one service, or of all that the client may read. */
+enum command_outcome command_virtual(struct command_call *call)
+{
+    const struct render_context context = command_context(call);
+    const char *service = call->argc > 1 ? call->argv[1].text : NULL;
+
+    if (service != NULL && !command_check_readable(call, service))
+        return COMMAND_REPLIED;
+    return command_start_listing(call, listing_of_virtuals(&context, service, call->client));
+}
+
 /* ── EXPLAIN ── */
 
 /* Replies with the services that are no longer registered because their last instance failed. */

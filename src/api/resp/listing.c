@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "api/resp/resp_backend.h"
+#include "nameserver/publish/virtual.h"
 
 #define SKIPS_MAX 4096 /* steps without output per call of listing_pump */
 
@@ -31,7 +32,9 @@ struct listing {
     char id_suffix[INSTANCE_ID_MAX + 1]; /* If not "", it selects the instances instead of `host`. */
     struct event_cursor events;
     uint64_t override_cursor;
-    char service[SERVICE_NAME_MAX + 1]; /* folded name of the service whose overrides are listed, or "" for all */
+    size_t virtual_index;
+    const struct command_client *client; /* whose virtual addresses are listed */
+    char service[SERVICE_NAME_MAX + 1];  /* folded name of the service to which the list is limited, or "" */
 };
 
 static bool may_read(const struct listing *l, const char *service)
@@ -106,6 +109,23 @@ static enum step step_overrides(struct listing *l, struct writer *w)
         return STEP_SKIPPED;
     if (w != NULL)
         render_override(w, o);
+    return STEP_ITEM;
+}
+
+/* Advances to the next virtual address, and skips it unless it is readable. A NULL `w` only counts the item. */
+static enum step step_virtuals(struct listing *l, struct writer *w)
+{
+    size_t n;
+    const struct config_virtual *all =
+        publish_virtuals(l->context.publisher, l->service[0] != '\0' ? l->service : NULL, &n);
+
+    if (l->virtual_index >= n)
+        return STEP_END;
+    const struct config_virtual *v = &all[l->virtual_index++];
+    if (!may_read(l, v->service))
+        return STEP_SKIPPED;
+    if (w != NULL)
+        render_virtual(w, &l->context, v, l->client->address, l->client->address_len);
     return STEP_ITEM;
 }
 
@@ -199,6 +219,20 @@ struct listing *listing_of_overrides(const struct render_context *context, const
         return NULL;
     if (service != NULL)
         label_fold(service, l->service);
+    l->remaining = count_items(l);
+    return l;
+}
+
+struct listing *listing_of_virtuals(const struct render_context *context, const char *service,
+                                    const struct command_client *client)
+{
+    struct listing *l = listing_new(context, step_virtuals, NULL);
+
+    if (l == NULL)
+        return NULL;
+    if (service != NULL)
+        label_fold(service, l->service);
+    l->client = client;
     l->remaining = count_items(l);
     return l;
 }

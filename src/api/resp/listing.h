@@ -31,6 +31,10 @@ struct listing *listing_of_overrides(const struct render_context *context, const
 /* Creates a listing of the latest `count` events of a new cursor, which is copied. Returns NULL if out of memory. */
 struct listing *listing_of_events(const struct render_context *context, const struct event_cursor *events,
                                   uint64_t count);
+/* Creates a listing of the readable virtual addresses of `service`, or of all if it is NULL, with their targets for
+ * `client`, which it borrows. Returns NULL if out of memory. */
+struct listing *listing_of_virtuals(const struct render_context *context, const char *service,
+                                    const struct command_client *client);
 void listing_free(struct listing *l); /* call before freeing the registry; accepts NULL */
 
 /* Writes about `budget` more bytes of the array; `budget` must be nonzero. Nulls replace items that were removed after

@@ -18,6 +18,7 @@
 #define DEFAULT_DOMAIN      "service.local"
 #define DEFAULT_TTL_S       5
 #define DEFAULT_INTERVAL_MS 1000
+#define LOAD_INTERVAL_MS    50
 #define INTERVAL_MAX_MS     3600000
 
 enum {
@@ -31,6 +32,7 @@ enum {
     KEY_ZONE_TTL,
     KEY_MINIMUM,
     KEY_WATCH,
+    KEY_LOAD,
     KEY_INTERVAL
 };
 
@@ -48,7 +50,9 @@ const struct arg_row export_options[] = {
      "write nothing if fewer than N instances are served, in total or for SERVICE; repeatable (default: "
      "0, or 1 with --watch)"},
     {KEY_WATCH, 'w', "watch", NULL, "keep running and update the file when the registry changes"},
-    {KEY_INTERVAL, 0, "interval", "DURATION", "minimum time between file updates with --watch (default: 1s)"},
+    {KEY_LOAD, 0, "load", NULL, "with --format nftables and --watch, also keep the rules loaded in this host's kernel"},
+    {KEY_INTERVAL, 0, "interval", "DURATION",
+     "minimum time between updates with --watch (default: 1s, or 50ms with --load)"},
     {0, 0, NULL, NULL, NULL},
 };
 
@@ -165,6 +169,9 @@ static int read_option(struct export *x, const struct arg_row *row, char *value)
     case KEY_WATCH:
         x->is_watch = true;
         return CLI_OK;
+    case KEY_LOAD:
+        x->is_loaded = true;
+        return CLI_OK;
     default:
         status = read_duration(x, row->name, value, INTERVAL_MAX_MS, &ms);
         x->interval_ms = (uint32_t)ms;
@@ -228,6 +235,11 @@ static int check_options(struct export *x, unsigned seen)
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
         if ((seen & rows[i].keys) != 0 && (x->format->takes & rows[i].takes) == 0)
             return cli_usage(x->cli, "%s cannot be used with --format %s", rows[i].names, x->format->name);
+    bool is_selective = x->n_names > 0 || (seen & (1U << KEY_ALL | 1U << KEY_TAG | 1U << KEY_MINIMUM)) != 0;
+    if (x->format == &format_nftables && is_selective)
+        return cli_usage(x->cli, "services, --all, --tag and --min-instances cannot be used with --format nftables");
+    if (x->is_loaded && (x->format != &format_nftables || !x->is_watch || x->command != NULL))
+        return cli_usage(x->cli, "--load requires --format nftables and --watch, and takes no command");
     if (x->is_watch && x->path == NULL)
         return cli_usage(x->cli, "--watch requires --output FILE");
     if ((seen & 1U << KEY_INTERVAL) != 0 && !x->is_watch)
@@ -260,6 +272,8 @@ static int export_once(struct export *x)
         x->cli->client.interrupt_fd = signals_block();
     client_init(&c, &x->cli->client);
     int rc = client_open(&c, &e);
+    if (rc == 0 && x->virtuals != NULL)
+        virtual_connected(x->virtuals, &c);
     if (rc == 0)
         rc = export_write(x, &c, &outcome, &e);
     client_close(&c);
@@ -276,16 +290,18 @@ static int run_export(struct export *x)
 {
     if (!x->is_watch)
         return export_once(x);
-    set_default_minimum(x);
+    if (x->virtuals == NULL)
+        set_default_minimum(x);
+    if (x->interval_ms == 0)
+        x->interval_ms = x->is_loaded ? LOAD_INTERVAL_MS : DEFAULT_INTERVAL_MS;
     return export_follow(x);
 }
 
 int cli_cmd_export(struct cli *cli, struct args *a)
 {
-    struct export x = {.cli = cli,
-                       .format = &format_services,
-                       .options = {.domain = DEFAULT_DOMAIN, .ttl_s = DEFAULT_TTL_S},
-                       .interval_ms = DEFAULT_INTERVAL_MS};
+    struct export x = {
+        .cli = cli, .format = &format_services, .options = {.domain = DEFAULT_DOMAIN, .ttl_s = DEFAULT_TTL_S}};
+    struct virtual_table virtuals = {.n = 0};
     unsigned seen = 0;
     const struct arg_row *row;
     while ((row = cli_next_option(cli, a)) != NULL) {
@@ -295,6 +311,8 @@ int cli_cmd_export(struct cli *cli, struct args *a)
     }
     if (a->failed)
         return CLI_USAGE;
+    if (x.format == &format_nftables)
+        x.virtuals = &virtuals;
     int status = read_operands(&x, a);
     if (status == CLI_OK)
         status = read_minimum_services(&x);
@@ -302,6 +320,7 @@ int cli_cmd_export(struct cli *cli, struct args *a)
         status = check_options(&x, seen);
     if (status == CLI_OK)
         status = run_export(&x);
+    virtual_table_fini(&virtuals);
     buf_fini(&x.last_warnings);
     free(x.command);
     return status;

@@ -219,6 +219,7 @@ const struct cli_command cli_commands[] = {
         .details =
             "The services format contains every instance and is read by `rollcall import` and rollcalld. The hosts,\n"
             "zone, prometheus (file_sd), haproxy and nginx formats contain only the instances served in DNS.\n"
+            "The nftables format has the rules for the virtual addresses, which --load keeps in this host's kernel.\n"
             "With --output, the file is replaced atomically if its content has changed, and then COMMAND is run.\n"
             "With --watch, the file is kept up to date until SIGTERM or SIGINT.\n"
             "If fewer than --min-instances instances are served, nothing is written and the exit status is 4.\n",

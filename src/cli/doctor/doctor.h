@@ -148,6 +148,7 @@ void doctor_search(struct doctor *d);     /* checks that rollcalld resolves the 
 void doctor_containers(struct doctor *d); /* checks the name servers that Docker and Podman give to containers */
 void doctor_lookup(struct doctor *d);     /* compares getaddrinfo with the server's response; sets is_name_resolved */
 void doctor_ports(struct doctor *d);      /* warns if the name's instances have different ports */
+void doctor_virtual(struct doctor *d);    /* checks that the host has the rules for the virtual addresses, if any */
 /* Compares the results of many lookups with the weights, and reports the cause of a skew. Runs only for a name that
  * the user gave, that resolves, and that does not start with a reserved label such as "all". */
 void doctor_balance(struct doctor *d);

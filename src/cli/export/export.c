@@ -231,6 +231,22 @@ static int write_text(struct export_job *job, struct client *c, struct err *e)
     return 0;
 }
 
+/* Like write_text, for the nftables format. It counts each address as a service, and each target as an instance. */
+static int write_rules(struct export_job *job, struct client *c, struct err *e)
+{
+    struct virtual_table *t = job->x->virtuals;
+    int rc = virtual_read(t, c, e);
+    if (rc != 0)
+        return rc;
+    job->n_services = t->n;
+    for (size_t i = 0; i < t->n; i++)
+        job->run.n_instances += t->entries[i].n_targets;
+    nftables_write_table(t, &job->text);
+    xbuf_check(&job->text);
+    output_write(&job->output, job->text.data, job->text.len);
+    return 0;
+}
+
 /* Installs the temporary file, or discards it if there are too few instances, and sets *outcome. Prints the outcome,
  * except for an unchanged file with --watch. A zone's serial number is at least the current Unix time. Returns 0 or a
  * write error. */
@@ -261,7 +277,7 @@ int export_write(struct export *x, struct client *c, enum export_outcome *outcom
     if (rc == 0)
         rc = read_static_records(&job, c, e);
     if (rc == 0)
-        rc = write_text(&job, c, e);
+        rc = x->virtuals != NULL ? write_rules(&job, c, e) : write_text(&job, c, e);
     if (rc == 0) {
         print_warnings(&job);
         rc = commit(&job, outcome, e);

@@ -10,6 +10,7 @@
 #include "base/err.h"
 #include "cli/cli.h"
 #include "cli/export/format.h"
+#include "cli/export/virtual.h"
 
 #define EXPORT_MINIMUMS_MAX 64
 
@@ -34,10 +35,12 @@ struct export
     uint64_t expected;       /* instance total for the progress display; 0 disables it */
     char **command;          /* NULL-terminated argv to run after the file changes, or NULL */
     bool is_watch;
+    bool is_loaded; /* --load */
     uint32_t interval_ms;
-    struct buf last_warnings;  /* the warnings printed last, to avoid repeating them */
-    bool has_hosts;            /* the latest export had an instance with a host name */
-    bool has_reported_too_few; /* the current --min-instances violation has already been printed */
+    struct virtual_table *virtuals; /* for the nftables format, otherwise NULL */
+    struct buf last_warnings;       /* the warnings printed last, to avoid repeating them */
+    bool has_hosts;                 /* the latest export had an instance with a host name */
+    bool has_reported_too_few;      /* the current --min-instances violation has already been printed */
 };
 
 enum export_outcome { EXPORT_WRITTEN, EXPORT_UNCHANGED, EXPORT_TOO_FEW };

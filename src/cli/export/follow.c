@@ -2,11 +2,13 @@
  *
  * One connection runs WATCH from the revision in INFO, which avoids a snapshot. A second one reads the registry. A
  * change marks the file stale, and it is rewritten at most once per --interval. WATCH does not report the effects
- * of a reload, of protection mode and of resolved host names, so the client also polls INFO when idle.
+ * of a reload, of protection mode and of resolved host names, so the client also polls INFO.
  *
  * If the connection fails or INFO times out, the file is kept. The client reconnects with backoff and rewrites the
  * file, because it may have missed changes. Too few instances or a write error are reported once and retried after the
- * next change or a delay, respectively. */
+ * next change or a delay, respectively.
+ *
+ * With --load, the loader takes the place of the file, and does its periodic work during every wait. */
 #include <poll.h>
 #include <signal.h>
 #include <string.h>
@@ -19,11 +21,14 @@
 #include "client/server_info.h"
 #include "cli/export/catalog.h"
 #include "cli/export/export.h"
+#include "cli/export/loader.h"
 #include "cli/signals.h"
+#include "platform/sys/sd_notify.h"
 
 #define REVISION_TEXT_MAX 32
-#define RETRY_INTERVALS   5 /* multiples of --interval to wait after a failed write */
-#define IDLE_TIMEOUTS     2 /* poll INFO after being idle for this many multiples of --timeout */
+#define RETRY_INTERVALS   5    /* multiples of --interval to wait after a failed write */
+#define POLL_TIMEOUTS     2    /* multiples of --timeout between polls of INFO */
+#define LOAD_POLL_MS      1000 /* the same time with --load */
 
 /* INFO fields that reveal changes for which WATCH sends no frame. */
 struct info_counters {
@@ -36,7 +41,10 @@ struct export_watcher {
     struct client watch, read;
     struct info_counters counters; /* values from the last INFO reply */
     struct backoff backoff;
-    int signal_fd;
+    struct rule_loader loader; /* used only with --load */
+    int signal_fd, stop_signal;
+    uint64_t poll_ms;    /* when INFO is sent next or, with is_polling, when the server counts as silent */
+    bool is_polling;     /* the reply to INFO is outstanding */
     uint64_t written_ms; /* clock_mono_ms of the last attempt to write the file */
     bool is_stale;       /* the registry has changed since the file was written */
     bool has_write_failed;
@@ -91,6 +99,7 @@ static int begin_watch(struct export_watcher *watcher, struct err *e)
     int rc = client_open(&watcher->watch, e);
     if (rc != 0)
         return rc;
+    watcher->read.server_index = watcher->watch.server_index; /* Another server might not have a change yet. */
     rc = client_open(&watcher->read, e);
     if (rc != 0)
         return rc;
@@ -122,8 +131,10 @@ static int begin_watch(struct export_watcher *watcher, struct err *e)
 static void handle_signal(struct export_watcher *watcher)
 {
     int signo = signals_wait(0);
-    if (signals_is_stop(signo))
+    if (signals_is_stop(signo)) {
         watcher->is_stopping = true;
+        watcher->stop_signal = signo;
+    }
 }
 
 /* Returns true once `fd` is readable, or false at the monotonic time `until_ms`. With fd -1, it only sleeps. Consumes
@@ -131,10 +142,15 @@ static void handle_signal(struct export_watcher *watcher)
 static bool wait_for(struct export_watcher *watcher, int fd, uint64_t until_ms)
 {
     while (!watcher->is_stopping) {
+        uint64_t wake_ms = until_ms;
+        if (watcher->x->is_loaded) {
+            loader_tick(&watcher->loader);
+            wake_ms = clock_earlier(wake_ms, watcher->loader.tick_ms);
+        }
         uint64_t now_ms = clock_mono_ms();
         int timeout_ms = 0;
-        if (until_ms > now_ms)
-            timeout_ms = (int)MIN(until_ms - now_ms, INT32_MAX);
+        if (wake_ms > now_ms)
+            timeout_ms = (int)MIN(wake_ms - now_ms, INT32_MAX);
         struct pollfd fds[] = {{.fd = fd, .events = POLLIN}, {.fd = watcher->signal_fd, .events = POLLIN}};
         (void)poll(fds, 2, timeout_ms); /* After an error, no descriptor is ready. */
         if (fds[1].revents != 0)
@@ -147,25 +163,13 @@ static bool wait_for(struct export_watcher *watcher, int fd, uint64_t until_ms)
     return false;
 }
 
-/* Returns true if the watch connection has input, after waiting for it if none is buffered. Returns false once
- * `until_ms` is reached, even if there is input. A termination signal also ends the wait with false, and sets
- * watcher->is_stopping. */
+/* Returns true if the watch connection has input, after waiting for it until `until_ms` if none is buffered. A
+ * termination signal ends the wait with false, and sets watcher->is_stopping. */
 static bool wait_for_frame(struct export_watcher *watcher, uint64_t until_ms)
 {
-    if (clock_mono_ms() >= until_ms)
-        return false;
     if (watcher->watch.source.at < watcher->watch.source.end)
         return true;
     return wait_for(watcher, watcher->watch.fd, until_ms);
-}
-
-/* Examines a frame of the watch connection; a reply to INFO updates the saved counters. Returns true if the registry
- * has changed: the frame is a change, or the counters differ. */
-static bool apply_frame(struct export_watcher *watcher, const struct reply *frame)
-{
-    if (frame->type == REPLY_TEXT)
-        return update_counters(watcher, frame->text);
-    return frame->type == REPLY_LIST && frame->n > 2; /* Shorter frames only mark a position. */
 }
 
 /* Returns the earliest time at which the file may be written again. */
@@ -174,48 +178,67 @@ static uint64_t next_write_ms(const struct export_watcher *watcher)
     return watcher->written_ms + watcher->x->interval_ms;
 }
 
-/* Reads frames until `until_ms`, stopping then even if more keep arriving. A change marks the file stale, and ends the
- * wait as soon as the file may be written. Sets *is_idle if no frame arrived. A termination signal also ends the wait.
- * Returns 0 or a connection error. */
-static int read_frames(struct export_watcher *watcher, uint64_t until_ms, bool *is_idle, struct err *e)
+/* Notes a change of a service, or of any service for NULL. */
+static void mark_stale(struct export_watcher *watcher, const char *service)
 {
-    *is_idle = true;
-    while (wait_for_frame(watcher, until_ms)) {
-        struct reply frame;
-        int rc = client_receive(&watcher->watch, &frame, e);
-        if (rc != 0)
-            return rc;
-        *is_idle = false;
-        if (apply_frame(watcher, &frame)) {
-            watcher->is_stale = true;
-            until_ms = clock_earlier(until_ms, next_write_ms(watcher));
-        }
-        reply_fini(&frame);
+    if (watcher->x->virtuals == NULL || virtual_mark_stale(watcher->x->virtuals, service))
+        watcher->is_stale = true;
+}
+
+static void schedule_poll(struct export_watcher *watcher)
+{
+    uint64_t delay_ms = POLL_TIMEOUTS * (uint64_t)watcher->x->cli->client.timeout_ms;
+    watcher->poll_ms = clock_mono_ms() + (watcher->x->is_loaded ? LOAD_POLL_MS : delay_ms);
+    watcher->is_polling = false;
+}
+
+/* Reads a frame of the watch connection. A change, or a reply to INFO with new counters, marks the file stale. Returns
+ * 0 or a connection error. */
+static int read_frame(struct export_watcher *watcher, struct err *e)
+{
+    struct reply frame;
+    int rc = client_receive(&watcher->watch, &frame, e);
+    if (rc != 0)
+        return rc;
+    if (frame.type != REPLY_LIST) {
+        const struct virtual_table *t = watcher->x->virtuals;
+        if (frame.type == REPLY_TEXT && update_counters(watcher, frame.text))
+            mark_stale(watcher, NULL);
+        if (t != NULL && clock_mono_ms() >= t->read_all_ms)
+            mark_stale(watcher, NULL);
+        schedule_poll(watcher);
+    } else if (frame.n > 2) { /* Shorter frames only mark a position. */
+        bool is_snapshot = strcmp(reply_text(&frame.items[0], ""), "snapshot") == 0; /* Changes were missed. */
+        mark_stale(watcher, is_snapshot ? NULL : reply_field_text(&frame.items[2], "service", NULL));
     }
+    reply_fini(&frame);
     return 0;
 }
 
-/* Sends INFO on the watch connection, and reads frames for up to --timeout; changed counters or a change mark the file
- * stale. Returns ERR_IO if nothing at all arrives, unless a termination signal ended the wait. */
-static int poll_info(struct export_watcher *watcher, struct err *e)
+/* Sends INFO on the watch connection. Returns 0 or a connection error. */
+static int send_poll(struct export_watcher *watcher, struct err *e)
 {
-    const struct client_options *options = &watcher->x->cli->client;
     struct buf request = {0};
     client_encode(&request, info_request, 2);
     int rc = client_send(&watcher->watch, &request, e);
     buf_fini(&request);
-    if (rc != 0)
-        return rc;
-    bool is_idle;
-    rc = read_frames(watcher, clock_mono_ms() + options->timeout_ms, &is_idle, e);
-    if (rc != 0)
-        return rc;
-    if (is_idle && !watcher->is_stopping)
-        return err_set(e, ERR_IO, "rollcalld at %s: timed out", options->server);
-    return 0;
+    watcher->is_polling = true;
+    watcher->poll_ms = clock_mono_ms() + watcher->x->cli->client.timeout_ms;
+    return rc;
 }
 
 /* ── writing the file ── */
+
+/* Reads the stale virtual addresses and loads them. Returns 0, or an error that requires a new connection. */
+static int load_rules(struct export_watcher *watcher, struct err *e)
+{
+    int rc = virtual_read(watcher->x->virtuals, &watcher->read, e);
+    if (rc == 0)
+        loader_apply(&watcher->loader);
+    watcher->written_ms = clock_mono_ms();
+    watcher->is_stale = false;
+    return rc;
+}
 
 /* Exports the registry and, if the file changed, runs the user's command; a termination signal during that sets
  * is_stopping. Returns only connection, protocol and authentication errors. After any other failure, which is printed
@@ -225,6 +248,8 @@ static int write_file(struct export_watcher *watcher, struct err *e)
     enum export_outcome outcome;
     struct err cause = {.code = 0};
     int status;
+    if (watcher->x->is_loaded)
+        return load_rules(watcher, e);
     int rc = export_write(watcher->x, &watcher->read, &outcome, &cause);
     watcher->written_ms = clock_mono_ms();
     /* The addresses of an alias change with another service, which the WATCH of a single service does not report. */
@@ -248,23 +273,20 @@ static int write_file(struct export_watcher *watcher, struct err *e)
     return 0;
 }
 
-/* Writes a stale file when that is due, and otherwise waits for changes. If the file is current and the connection
- * stays idle, polls INFO. Returns 0, or an error that requires a new connection. */
+/* Writes a stale file or polls INFO when that is due, and otherwise waits for a frame. Returns 0, or an error that
+ * requires a new connection. */
 static int follow_step(struct export_watcher *watcher, struct err *e)
 {
     uint64_t now_ms = clock_mono_ms();
-    bool is_idle;
-    if (watcher->is_stale) {
-        if (now_ms >= next_write_ms(watcher))
-            return write_file(watcher, e);
-        return read_frames(watcher, next_write_ms(watcher), &is_idle, e);
-    }
-    uint64_t idle_ms = IDLE_TIMEOUTS * (uint64_t)watcher->x->cli->client.timeout_ms;
-    int rc = read_frames(watcher, now_ms + idle_ms, &is_idle, e);
-    if (rc != 0)
-        return rc;
-    if (is_idle && !watcher->is_stopping)
-        return poll_info(watcher, e);
+    uint64_t write_ms = watcher->is_stale ? next_write_ms(watcher) : UINT64_MAX;
+    if (now_ms >= write_ms)
+        return write_file(watcher, e);
+    if (now_ms >= watcher->poll_ms && !watcher->is_polling)
+        return send_poll(watcher, e);
+    if (wait_for_frame(watcher, clock_earlier(write_ms, watcher->poll_ms)))
+        return read_frame(watcher, e);
+    if (watcher->is_polling && !watcher->is_stopping && clock_mono_ms() >= watcher->poll_ms)
+        return err_set(e, ERR_IO, "rollcalld at %s: timed out", watcher->x->cli->client.server);
     return 0;
 }
 
@@ -275,6 +297,9 @@ static int follow(struct export_watcher *watcher, struct err *e)
     int rc = begin_watch(watcher, e);
     if (rc != 0)
         return rc;
+    if (watcher->x->virtuals != NULL)
+        virtual_connected(watcher->x->virtuals, &watcher->read);
+    schedule_poll(watcher);
     rc = write_file(watcher, e);
     if (rc != 0)
         return rc;
@@ -287,26 +312,36 @@ static int follow(struct export_watcher *watcher, struct err *e)
 
 int export_follow(struct export *x)
 {
-    struct export_watcher watcher = {.x = x, .backoff = backoff_new()};
+    struct export_watcher watcher = {
+        .x = x, .backoff = backoff_new(), .loader = {.table = x->virtuals, .path = x->path}};
     struct err previous = {.code = 0};
     watcher.signal_fd = signals_block();
     x->cli->client.interrupt_fd = watcher.signal_fd;
+    if (x->is_loaded) {
+        if (loader_start(&watcher.loader, &previous) != 0)
+            return cli_fail(CLI_REFUSED, "%s", previous.text);
+        sd_notify_send("READY=1");
+    }
     client_init(&watcher.watch, &x->cli->client);
     client_init(&watcher.read, &x->cli->client);
     while (!watcher.is_stopping) {
         struct err e = {.code = 0};
         int rc = follow(&watcher, &e);
-        client_close(&watcher.watch);
+        if (watcher.watch.fd >= 0) /* The server is silent, still starting or too old. */
+            client_failover(&watcher.watch);
         client_close(&watcher.read);
         (void)wait_for(&watcher, -1, 0); /* check whether a signal interrupted the request */
         if (rc == 0 || watcher.is_stopping)
             break;
-        if (!watcher.has_started && (rc == ERR_BADARG || rc == ERR_NOAUTH))
+        bool is_misconfigured = !watcher.has_started && (rc == ERR_BADARG || rc == ERR_NOAUTH);
+        if (is_misconfigured && !x->is_loaded) /* The saved rules still need their upkeep. */
             return cli_fail_err(&e);
         if (watcher.backoff.ms == 0 || strcmp(e.text, previous.text) != 0)
             cli_fail(CLI_UNREACHABLE, "%s; retrying and leaving %s unchanged", e.text, x->path);
         previous = e;
         (void)wait_for(&watcher, -1, clock_mono_ms() + backoff_next_ms(&watcher.backoff));
     }
+    if (x->is_loaded)
+        loader_stop(&watcher.loader, watcher.stop_signal == SIGINT);
     return CLI_OK;
 }

@@ -53,8 +53,9 @@ struct format {
 };
 
 extern const struct format format_services, format_hosts, format_zone, format_prometheus, format_haproxy, format_nginx;
+extern const struct format format_nftables;       /* has no callbacks, because it is written from virtual.h */
 extern const struct format *const format_table[]; /* NULL-terminated */
-#define FORMAT_NAMES "services, hosts, zone, prometheus, haproxy or nginx"
+#define FORMAT_NAMES "services, hosts, zone, prometheus, haproxy, nginx or nftables"
 const struct format *format_find(const char *name); /* returns NULL for an unknown format */
 
 /* Returns the enum listed_record flags of the records to export for the instance in one of its listed names. */

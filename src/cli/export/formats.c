@@ -9,7 +9,8 @@
 #include "cli/export/format.h"
 
 const struct format *const format_table[] = {
-    &format_services, &format_hosts, &format_zone, &format_prometheus, &format_haproxy, &format_nginx, NULL,
+    &format_services, &format_hosts, &format_zone,     &format_prometheus,
+    &format_haproxy,  &format_nginx, &format_nftables, NULL,
 };
 
 const struct format *format_find(const char *name)

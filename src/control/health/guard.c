@@ -2,25 +2,10 @@
 
 #include <string.h>
 
-#include "base/array.h"
+#include "model/spec/address.h"
 
 #define ETCD_PEER_PORT 2380
 #define MAPPED_V4_AT   12 /* offset of the IPv4 address in ::ffff:a.b.c.d */
-
-static const struct config_network denied[] = {
-    {false, 16, {169, 254}},           /* link-local (RFC 3927), with the metadata service of most clouds */
-    {false, 32, {100, 100, 100, 200}}, /* Alibaba Cloud */
-    {false, 32, {168, 63, 129, 16}},   /* Azure */
-    {false, 32, {192, 0, 0, 192}},     /* Oracle Cloud */
-    {false, 4, {224}},                 /* Multicast also reaches the sockets of this host. */
-    {true, 8, {0xff}},
-    {true, 10, {0xfe, 0x80}},
-    {true, 64, {0xfd, 0x00, 0x0e, 0xc2}},                /* AWS */
-    {true, 64, {0xfd, 0x20, 0x00, 0xce}},                /* Google Cloud */
-    {true, 64, {0xfd, 0x00, 0x00, 0xc1}},                /* Oracle Cloud */
-    {true, 64, {0xfd, 0x00, 0xa9, 0xfe, 0xa9, 0xfe}},    /* Akamai */
-    {true, 112, {0, 0x64, 0xff, 0x9b, [12] = 169, 254}}, /* link-local through NAT64 (RFC 6052) */
-};
 
 struct in6_addr guard_address(bool is_v6, const void *bytes)
 {
@@ -41,14 +26,7 @@ static bool contains(const struct config_network *network, const struct in6_addr
     const uint8_t *bytes = a->s6_addr;
     if (!is_v6)
         bytes += MAPPED_V4_AT;
-    unsigned n_whole_bytes = network->prefix_len / 8;
-    unsigned n_extra_bits = network->prefix_len % 8;
-    if (memcmp(bytes, network->address, n_whole_bytes) != 0)
-        return false;
-    if (n_extra_bits == 0)
-        return true;
-    unsigned differing_bits = bytes[n_whole_bytes] ^ network->address[n_whole_bytes];
-    return differing_bits >> (8 - n_extra_bits) == 0;
+    return address_has_prefix(bytes, network->address, network->prefix_len);
 }
 
 static bool is_unspecified(const struct in6_addr *a)
@@ -131,7 +109,8 @@ const char *guard_denial(const struct guard *g, enum probe_reach reach, const st
         allowed_bits = longest_match(g->config.allow, g->config.n_allow, a);
     if (allowed_bits < 0)
         return "denied: the address is not in [health] allow";
-    int denied_bits = longest_match(denied, ARRAY_LEN(denied), a);
+    bool is_v6 = !IN6_IS_ADDR_V4MAPPED(a);
+    int denied_bits = address_restricted_bits(is_v6, is_v6 ? a->s6_addr : a->s6_addr + MAPPED_V4_AT);
     if (allowed_bits < denied_bits)
         return "denied: link-local, multicast or metadata address; see [health] allow";
     if (reach < REACH_LOOPBACK && guard_is_loopback(a))

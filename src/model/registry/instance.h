@@ -59,6 +59,7 @@ struct service_policy {
     enum answer_order order;
     enum on_empty on_empty;
     uint32_t protect_time_ms;       /* Time limit for protection mode and for retaining expired instances. */
+    uint64_t virtual_hash;          /* Of the virtual addresses, so that their change counts as one of the policy. */
     const struct check_spec *check; /* Default check for instances that define none, or NULL. */
     /* Clusters to query in order if no local instance is available, as forward_route.number. A 0 ends the list. */
     uint8_t failover[FAILOVER_MAX];

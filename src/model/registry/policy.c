@@ -71,7 +71,7 @@ static bool is_same_policy(const struct service_policy *a, const struct service_
     bool has_same_fallback = a->on_empty == b->on_empty && memcmp(a->failover, b->failover, sizeof(a->failover)) == 0;
     if (!has_same_records || !has_same_selection || !has_same_fallback)
         return false;
-    return a->min_instances == b->min_instances && is_same_protection(a, b);
+    return a->min_instances == b->min_instances && a->virtual_hash == b->virtual_hash && is_same_protection(a, b);
 }
 
 /* ── planning a reload ── */

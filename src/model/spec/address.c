@@ -280,3 +280,44 @@ bool host_is_loopback(const char *host)
             return true;
     return false;
 }
+
+/* ── restricted networks ── */
+
+static const struct {
+    bool is_v6;
+    uint8_t prefix_len, address[16];
+} restricted[] = {
+    {false, 16, {169, 254}},           /* link-local (RFC 3927), with the metadata service of most clouds */
+    {false, 32, {100, 100, 100, 200}}, /* Alibaba Cloud */
+    {false, 32, {168, 63, 129, 16}},   /* Azure */
+    {false, 32, {192, 0, 0, 192}},     /* Oracle Cloud */
+    {false, 4, {224}},                 /* Multicast also reaches the sockets of this host. */
+    {true, 8, {0xff}},
+    {true, 10, {0xfe, 0x80}},
+    {true, 64, {0xfd, 0x00, 0x0e, 0xc2}},                /* AWS */
+    {true, 64, {0xfd, 0x20, 0x00, 0xce}},                /* Google Cloud */
+    {true, 64, {0xfd, 0x00, 0x00, 0xc1}},                /* Oracle Cloud */
+    {true, 64, {0xfd, 0x00, 0xa9, 0xfe, 0xa9, 0xfe}},    /* Akamai */
+    {true, 112, {0, 0x64, 0xff, 0x9b, [12] = 169, 254}}, /* link-local through NAT64 (RFC 6052) */
+};
+
+bool address_has_prefix(const uint8_t *address, const uint8_t *prefix, unsigned n_bits)
+{
+    unsigned n_whole_bytes = n_bits / 8;
+    unsigned n_extra_bits = n_bits % 8;
+    if (memcmp(address, prefix, n_whole_bytes) != 0)
+        return false;
+    if (n_extra_bits == 0)
+        return true;
+    unsigned differing_bits = address[n_whole_bytes] ^ prefix[n_whole_bytes];
+    return differing_bits >> (8 - n_extra_bits) == 0;
+}
+
+int address_restricted_bits(bool is_v6, const uint8_t *address)
+{
+    for (size_t i = 0; i < ARRAY_LEN(restricted); i++)
+        if (restricted[i].is_v6 == is_v6 &&
+            address_has_prefix(address, restricted[i].address, restricted[i].prefix_len))
+            return restricted[i].prefix_len;
+    return -1;
+}

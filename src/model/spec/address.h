@@ -18,6 +18,12 @@ bool host_name_is_valid(const char *name);
 /* Returns whether connecting to this IP address or host name, such as "::1" or "localhost", stays on the host. */
 bool host_is_loopback(const char *host);
 
+/* Returns whether two IP addresses agree in their first `n_bits` bits. */
+bool address_has_prefix(const uint8_t *address, const uint8_t *prefix, unsigned n_bits);
+/* If an IP address is link-local, multicast or that of a cloud's metadata service, returns the prefix length of that
+ * restricted network. Otherwise returns -1. */
+int address_restricted_bits(bool is_v6, const uint8_t *address);
+
 struct address {
     bool has_v4, has_v6;
     uint8_t v4[4], v6[16];

@@ -24,6 +24,7 @@ enum feature {
     FEATURE_PEER_HEARD = FEATURE_LEVEL_1_1,     /* Nodes send PEER_HEARD. */
     FEATURE_CONSUL_IMPORT = FEATURE_LEVEL_1_1,  /* [consul] import stores instances, which may be silent. */
     FEATURE_LONG_CHECK = FEATURE_LEVEL_1_1,     /* The interval or TTL of a check may exceed a day. */
+    FEATURE_VIRTUAL = FEATURE_LEVEL_1_1,        /* The shared settings may have [service NAME] virtual. */
 };
 
 #endif

@@ -270,6 +270,11 @@ static const uint8_t *put_link(struct response *resp, const struct snapshot_doma
     }
     switch (m.kind) {
     case MATCH_NODE:
+        if (sel.tmpl == NULL && resp->snapshot->has_failover && node_has_role(m.node, NODE_VIRTUAL_PARENT)) {
+            resp->is_forwarded = response_try_failover_missing(resp, d);
+            if (resp->is_forwarded)
+                break;
+        }
         return put_node_link(resp, &m, &sel, c);
     case MATCH_DNAME:
         return put_dname_link(resp, &m, c);

@@ -21,7 +21,9 @@ libpublish_a_SOURCES = \
 	src/nameserver/publish/service.c \
 	src/nameserver/publish/spillover.c \
 	src/nameserver/publish/static.c \
-	src/nameserver/publish/static_text.c
+	src/nameserver/publish/static_text.c \
+	src/nameserver/publish/virtual.c \
+	src/nameserver/publish/virtual.h
 
 noinst_LIBRARIES += libpublish_io.a
 libpublish_io_a_SOURCES = \

@@ -207,6 +207,22 @@ static int replace_snapshot(struct publisher *p, const struct publish_options *o
     return 0;
 }
 
+/* Replaces the snapshot and the virtual addresses, or neither. */
+static int replace_names(struct publisher *p, const struct publish_options *o)
+{
+    struct pub_virtuals next;
+    int rc = pub_virtuals_init(&next, o);
+    if (rc == 0)
+        rc = replace_snapshot(p, o);
+    if (rc != 0) {
+        pub_virtuals_fini(&next);
+        return rc;
+    }
+    pub_virtuals_fini(&p->virtuals);
+    p->virtuals = next;
+    return 0;
+}
+
 /* Returns true if the current snapshot was built from the options that `key` serialises. */
 static bool is_current_key(const struct publisher *p, const struct buf *key)
 {
@@ -228,7 +244,7 @@ static int update_snapshot(struct publisher *p, const struct publish_options *o,
     } else if (is_current_key(p, &key)) {
         set_options(publisher_snapshot(p), &o->answer);
     } else {
-        rc = replace_snapshot(p, o);
+        rc = replace_names(p, o);
         *is_replaced = rc == 0;
     }
     if (*is_replaced) {

@@ -104,17 +104,6 @@ static void collect(struct candidates *c)
     }
 }
 
-/* Returns the region of the client's address, or else this server's. Returns 0 if there is none or `r` is NULL. */
-static uint8_t region_of_client(const struct regions *r, const struct pick_request *rq)
-{
-    if (r == NULL)
-        return 0;
-    uint8_t region = regions_at(r, rq->client, rq->client_len);
-    if (region == 0)
-        return r->local;
-    return region;
-}
-
 /* Chooses a region for the client by the spillover plan, and recounts the candidates with only those of that region. If
  * that leaves none or changes nothing, or if there is no plan or the client has no region, c->region ends as 0 and the
  * candidates of all regions count. */
@@ -124,7 +113,7 @@ static void collect_regional(struct publisher *p, struct candidates *c, const st
     if (list == NULL || list->plan == NULL)
         return;
     const struct member_plan *plan = list->plan;
-    uint8_t client = region_of_client(plan->regions, rq);
+    uint8_t client = pub_region_of_client(plan->regions, rq->client, rq->client_len);
     if (client == 0)
         return;
     const struct candidates all = *c;
@@ -239,7 +228,7 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
 
     const struct instance *i = instance_at(&c, pick_slot(p, &c));
     out->instance = i;
-    out->address = regions_address(p->regions, i->spec, region_of_client(p->regions, rq));
+    out->address = regions_address(p->regions, i->spec, pub_region_of_client(p->regions, rq->client, rq->client_len));
     out->resolved_index = pick_resolved(p, i);
     out->port = i->spec->port;
     if (c.port != NULL)

@@ -63,6 +63,12 @@ struct pub_name {
     struct member_name shared;   /* The part that workers read. */
 };
 
+struct pub_virtuals {               /* The virtual addresses. Both arrays are owned, and have `n` items. */
+    struct config_virtual *by_name; /* Sorted by service, tag and address. */
+    struct ip_endpoint *addresses;  /* Sorted by address. */
+    size_t n;
+};
+
 struct publisher {
     struct answer_db *db;
     const struct registry *registry;
@@ -99,6 +105,7 @@ struct publisher {
     struct list replan, unreported;              /* Lists of struct pub_regions, earliest first. */
     publish_spillover_fn *on_spillover;          /* Reports spillover changes; may be NULL. */
     void *spillover_arg;
+    struct pub_virtuals virtuals;  /* Those of the current snapshot. */
     struct template_source source; /* For static names. */
 };
 
@@ -190,6 +197,8 @@ bool pub_is_in_own_subdomain(const struct publisher *p, const struct dns_name *n
 /* regions.c: answers that depend on the client's region. */
 /* Returns the number of the instance's region, or 0 if it has none. `r` may be NULL. */
 uint8_t pub_region_of(const struct regions *r, const struct instance_spec *d);
+/* Returns the region of a client's address, or else this server's. Returns 0 if there is none or `r` is NULL. */
+uint8_t pub_region_of_client(const struct regions *r, const uint8_t *address, size_t len);
 /* Updates the name's common region and its weights per region for a slot that replaces `old` in its draft. Either may
  * be 0. */
 void pub_regions_count(const struct publisher *p, struct pub_name *n, member_slot old, member_slot slot);
@@ -231,7 +240,13 @@ uint64_t pub_spillover_next_ms(const struct publisher *p);
 /* nodes.c: adds, updates or removes the names of the cluster nodes. Returns 0 or ERR_NOMEM. */
 int pub_nodes_build(struct publisher *p, struct snapshot *snap) MUST_CHECK;
 
-/* static.c: adds zone file and apex records to a new snapshot. Returns 0, ERR_NOMEM or ERR_SPACE. */
+/* virtual.c: copies the virtual addresses. Returns 0 or ERR_NOMEM. Call pub_virtuals_fini in either case. */
+int pub_virtuals_init(struct pub_virtuals *t, const struct publish_options *o) MUST_CHECK;
+void pub_virtuals_fini(struct pub_virtuals *t);
+/* Appends the domain to a spelling of config_virtual.name. Returns false if the result is too long. */
+bool pub_virtual_name(const char *labels, const struct snapshot_domain *d, struct dns_name *out);
+
+/* static.c: adds zone file, apex and virtual names to a new snapshot. Returns 0, ERR_NOMEM or ERR_SPACE. */
 int pub_static_build(struct publisher *p, struct snapshot *snap, const struct publish_options *o) MUST_CHECK;
 
 /* failed.c: called when a service leaves the registry. Forgets any earlier failure, and remembers this one for a day if

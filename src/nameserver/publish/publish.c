@@ -77,6 +77,7 @@ void publisher_free(struct publisher *p)
     map_fini(&p->failed.names);
     template_source_fini(&p->source);
     buf_fini(&p->reload_key);
+    pub_virtuals_fini(&p->virtuals);
     free(p);
 }
 

@@ -40,6 +40,8 @@ struct publish_options {
     uint8_t failover[FAILOVER_MAX]; /* Clusters to query for unknown services, as in service_policy.failover. */
     bool has_failover;              /* At least one service has cross-cluster failover configured. */
     struct regions_options regions;
+    const struct config_service *services; /* For their virtual addresses, which are copied. */
+    size_t n_services;
     /* The current time, from which SOA serials are derived. If NULL, the serial is the registry's revision. */
     const struct loop_time *serial_clock;
 };

@@ -34,6 +34,16 @@ uint8_t pub_region_of(const struct regions *r, const struct instance_spec *d)
     return region;
 }
 
+uint8_t pub_region_of_client(const struct regions *r, const uint8_t *address, size_t len)
+{
+    if (r == NULL)
+        return 0;
+    uint8_t region = regions_at(r, address, len);
+    if (region == 0)
+        return r->local;
+    return region;
+}
+
 const char *publish_region_of(const struct publisher *p, const struct instance *i)
 {
     uint8_t region = pub_region_of(p->regions, i->spec);

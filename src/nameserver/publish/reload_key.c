@@ -62,6 +62,18 @@ static void put_regions(struct buf *out, const struct regions_options *o)
     }
 }
 
+static void put_virtuals(struct buf *out, const struct publish_options *o)
+{
+    for (size_t i = 0; i < o->n_services; i++) {
+        const struct config_service *s = &o->services[i];
+        if (s->n_virtuals == 0)
+            continue;
+        put_bytes(out, s->virtuals, s->n_virtuals * sizeof(s->virtuals[0]));
+        put_u32(out, s->policy.ttl_s);
+    }
+    put_u32(out, 0); /* Ends the list. */
+}
+
 void pub_reload_key_write(struct buf *out, const struct publish_options *o)
 {
     put_u32(out, o->negative_ttl_s);
@@ -78,6 +90,7 @@ void pub_reload_key_write(struct buf *out, const struct publish_options *o)
         put_bytes(out, o->clusters[i].wire, o->clusters[i].len);
     put_bytes(out, o->own_subdomain.wire, o->own_subdomain.len);
     put_regions(out, &o->regions);
+    put_virtuals(out, o);
     put_u32(out, (uint32_t)o->n_domains);
     for (size_t d = 0; d < o->n_domains; d++)
         put_domain(out, &o->domains[d]);

@@ -195,7 +195,74 @@ static int publish_ns_name(struct builder *b)
     add_addresses(b, DNS_AAAA, o->ns_v6, o->n_ns_v6, sizeof(o->ns_v6[0]));
     int rc = publish_name(b, &b->ns);
     if (rc == 0)
-        snapshot_get(b->p->db, b->snap, &b->ns, 0)->is_name_server = true;
+        snapshot_get(b->p->db, b->snap, &b->ns, 0)->is_added = true;
+    return rc;
+}
+
+/* ── virtual addresses ── */
+
+/* Adds the A or AAAA RRset of a service's virtual name with this tag, if it has such addresses. */
+static void add_virtual_set(struct builder *b, const struct config_service *s, const char *tag, bool is_v6)
+{
+    struct template_set_source *set = NULL;
+    for (const struct config_virtual *v = s->virtuals; v < s->virtuals + s->n_virtuals; v++) {
+        if (v->at.is_v6 != is_v6 || strcmp(v->tag, tag) != 0)
+            continue;
+        if (set == NULL)
+            set = template_source_begin_set(&b->p->source, is_v6 ? DNS_AAAA : DNS_A, s->policy.ttl_s);
+        if (set == NULL)
+            return;
+        set->order = ORDER_ROTATE;
+        add_rr(b, v->at.address, is_v6 ? 16 : 4);
+    }
+}
+
+/* Keeps TAG.NAME failing over while no instance has the tag, although it now exists as the parent of a virtual name. */
+static void mark_parent(struct builder *b, const struct dns_name *name)
+{
+    size_t label_len = 1U + name->wire[0];
+    struct dns_name parent = {.len = (uint8_t)(name->len - label_len)};
+    memcpy(parent.wire, name->wire + label_len, parent.len);
+    struct answer_node *node = snapshot_get(b->p->db, b->snap, &parent, 0);
+    if (!node->is_published)
+        node->role = NODE_VIRTUAL_PARENT;
+}
+
+/* Publishes one spelling of a virtual name, unless the zone file or an earlier call has defined it, or it is too long
+ * for the domain or belongs to a remote cluster. Returns 0 or ERR_NOMEM. */
+static int publish_virtual_name(struct builder *b, const struct config_service *s, const char *tag, const char *labels)
+{
+    struct dns_name name;
+    if (!pub_virtual_name(labels, b->domain, &name) || snapshot_is_remote(b->snap, name.wire, name.len))
+        return 0;
+    const struct answer_node *node = snapshot_get(b->p->db, b->snap, &name, 0);
+    if (node != NULL && node->is_published)
+        return 0;
+    template_source_reset(&b->p->source);
+    add_virtual_set(b, s, tag, false);
+    add_virtual_set(b, s, tag, true);
+    int rc = publish_name(b, &name);
+    if (rc != 0)
+        return rc;
+    snapshot_get(b->p->db, b->snap, &name, 0)->is_added = true;
+    mark_parent(b, &name);
+    return 0;
+}
+
+/* Publishes each virtual name as it is configured, and with '-' for '_'. Returns 0 or ERR_NOMEM. */
+static int publish_virtual_names(struct builder *b)
+{
+    int rc = 0;
+    for (size_t i = 0; rc == 0 && i < b->o->n_services; i++) {
+        const struct config_service *s = &b->o->services[i];
+        for (size_t k = 0; rc == 0 && k < s->n_virtuals; k++) {
+            const struct config_virtual *v = &s->virtuals[k];
+            char folded[sizeof(v->name)];
+            rc = publish_virtual_name(b, s, v->tag, v->name);
+            if (rc == 0)
+                rc = publish_virtual_name(b, s, v->tag, label_fold(v->name, folded));
+        }
+    }
     return rc;
 }
 
@@ -316,6 +383,8 @@ int pub_static_build(struct publisher *p, struct snapshot *snap, const struct pu
     for (size_t d = 0; d < snap->n_domains; d++) {
         struct builder b = {.p = p, .snap = snap, .domain = &snap->domains[d], .o = o, .zone = o->domains[d].zone};
         int rc = publish_domain(&b);
+        if (rc == 0 && !b.domain->is_reverse)
+            rc = publish_virtual_names(&b);
         if (rc != 0)
             return rc;
     }

@@ -1,6 +1,8 @@
 /* Writes the static records of a domain as lines of a zone file, for the zone export. */
 #include "nameserver/publish/private.h"
 
+#include <string.h>
+
 #include "dns/wire.h"
 #include "dns/zone_type.h"
 
@@ -19,7 +21,7 @@ static void write_record(const struct dns_name *owner, uint16_t type, uint32_t t
 static void write_added(const struct publisher *p, const struct dns_name *name, struct buf *out)
 {
     const struct answer_node *node = snapshot_get(p->db, publisher_snapshot(p), name, 0);
-    if (node == NULL || !node->is_published || !(node->is_cluster_node || node->is_name_server))
+    if (node == NULL || !node->is_published || !(node->is_cluster_node || node->is_added))
         return;
     const struct response_template *tmpl = node_template(node);
     for (const struct template_set *set = tmpl->sets; set < tmpl->sets + tmpl->n_sets; set++) {
@@ -28,6 +30,22 @@ static void write_added(const struct publisher *p, const struct dns_name *name, 
             const struct zone_rdata rdata = {.len = wire_get16(rr + RR_LEN_AT), .wire = rr + RR_FIXED};
             write_record(name, set->type, set->ttl_s, rdata, out);
         }
+    }
+}
+
+/* Writes each virtual name once in each of its spellings. */
+static void write_virtual_names(const struct publisher *p, const struct snapshot_domain *d, struct buf *out)
+{
+    for (size_t i = 0; i < p->virtuals.n; i++) {
+        const struct config_virtual *v = &p->virtuals.by_name[i];
+        char folded[sizeof(v->name)];
+        struct dns_name name;
+        if (i > 0 && strcmp(v[-1].name, v->name) == 0)
+            continue;
+        if (pub_virtual_name(v->name, d, &name))
+            write_added(p, &name, out);
+        if (strchr(v->name, '_') != NULL && pub_virtual_name(label_fold(v->name, folded), d, &name))
+            write_added(p, &name, out);
     }
 }
 
@@ -61,6 +79,7 @@ int publish_static_text(const struct publisher *p, const struct dns_name *apex, 
     for (const struct owner *node = p->nodes != NULL ? p->nodes->self : NULL; node != NULL; node = node->next)
         if (pub_node_name(node, apex, &name))
             write_added(p, &name, out);
+    write_virtual_names(p, d, out);
     return 0;
 }
 

@@ -15,7 +15,9 @@ libconfig_a_SOURCES = \
 	src/platform/config/options_dns.c \
 	src/platform/config/shared.c \
 	src/platform/config/shared.h \
-	src/platform/config/values.c
+	src/platform/config/values.c \
+	src/platform/config/virtual.c \
+	src/platform/config/virtual.h
 
 noinst_LIBRARIES += libconfig_io.a
 libconfig_io_a_SOURCES = src/platform/config/io/file.c src/platform/config/io/file.h

@@ -14,6 +14,7 @@
 #include "dns/name.h"
 #include "model/registry/registry.h"
 #include "model/spec/check_spec.h"
+#include "model/spec/endpoint.h"
 
 #define CONFIG_CPUS_MAX     1024                /* capacity of the kernel's cpu_set_t */
 #define CONFIG_STATE_DIR    "/var/lib/rollcall" /* the default */
@@ -56,11 +57,22 @@ struct config_clusters {                   /* failover clusters, such as "dc2.se
     size_t n;
 };
 
+enum virtual_part { VIRTUAL_WHOLE, VIRTUAL_FIRST_HALF, VIRTUAL_SECOND_HALF };
+
+struct config_virtual { /* one entry of [service NAME] virtual; unused bytes are zero */
+    struct ip_endpoint at;
+    enum virtual_part part;                                            /* the instances to which it leads */
+    char service[SERVICE_NAME_MAX + 1], tag[DNS_LABEL_MAX + 1];        /* normalized by label_fold(); `tag` may be "" */
+    char name[sizeof("virtual..") + DNS_LABEL_MAX + SERVICE_NAME_MAX]; /* "virtual.[TAG.]SERVICE" in lower case */
+};
+
 struct config_service { /* a [service NAME] section */
     char name[SERVICE_NAME_MAX + 1];
     struct service_policy policy; /* Unset options are inherited from [dns]; policy.check points to `check`. */
     struct check_spec *check;     /* default health check of the instances, or NULL; owned */
     struct config_clusters failover;
+    struct config_virtual *virtuals; /* owned */
+    size_t n_virtuals;
 };
 
 struct config_region { /* a [region NAME] section; all names are normalized by label_fold() */

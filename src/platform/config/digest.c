@@ -130,6 +130,8 @@ static bool hash_section(const struct ini_section *s, uint64_t *out)
         if (row->sharing == OPTION_LOCAL)
             continue;
         has_any = true;
+        if (row->is_after_1_0 && ini_value(s, row->key) == NULL)
+            continue;
         *out = hash_number(*out, hash_option(s, row));
     }
     return has_any;

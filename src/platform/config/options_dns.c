@@ -3,6 +3,7 @@
 
 #include "base/text/nearest.h"
 #include "platform/config/option.h"
+#include "platform/config/virtual.h"
 
 #define AT(field)             .offset = offsetof(struct config, field)
 #define LIST_AT(field, count) .offset = offsetof(struct config, field), .count_offset = offsetof(struct config, count)
@@ -272,7 +273,7 @@ static bool has_script(const struct config *c, const char *name)
     return false;
 }
 
-/* Links the service's policy to its default check, and validates that check's script and the TTL. */
+/* Links the service's policy to its default check, and validates its script, the virtual addresses and the TTL. */
 static int service_finish(const struct ini_section *s, struct config *c, struct err *e)
 {
     struct config_service *service = s->values;
@@ -280,6 +281,9 @@ static int service_finish(const struct ini_section *s, struct config *c, struct 
     service->policy.check = check;
     if (check != NULL && check->type == CHECK_SCRIPT && !has_script(c, check->script))
         return ini_error(s, "check", e, "the check refers to [script %s], which is not configured", check->script);
+    int rc = config_virtual_verify(s, c, e);
+    if (rc != 0)
+        return rc;
     return verify_ttl(s, c, service->policy.ttl_s, e);
 }
 
@@ -310,12 +314,21 @@ static const struct option service_options[] = {
      .help = "Maximum time for which this service's failed instances are served in protection mode. "
              "Overrides [dns] protect_time."},
     {"service", "min_instances", &option_count16, SERVICE_AT(policy.min_instances), .sample = "2", .max = 65535,
-     .sharing = OPTION_SHARED,
+     .is_after_1_0 = true, .sharing = OPTION_SHARED,
      .help = "Raise an alert if this service has fewer healthy instances for 60 s, even after a clean stop or a drain, "
              "or if none has ever registered. It does not affect DNS responses. By default, there is no minimum."},
     {"service", "check", &option_check, SERVICE_AT(check), .sample = "http://:8080/healthz", .sharing = OPTION_SHARED,
      .help = "Default health check for instances of this service that are registered without one. For the syntax, see "
              "the REGISTER command in rollcall-protocol(7)."},
+    {"service", "virtual", &option_virtual, SERVICE_AT(virtuals),
+     .count_offset = offsetof(struct config_service, n_virtuals), .sample = "198.18.0.10:80, 198.18.0.11:80",
+     .is_after_1_0 = true, .sharing = OPTION_SHARED,
+     .help =
+         "Fixed TCP addresses of this service, each as ADDRESS:PORT, which virtual.NAME.DOMAIN returns whatever "
+         "the service's health. An entry TAG=ADDRESS:PORT belongs to virtual.TAG.NAME.DOMAIN. They work on hosts "
+         "that run rollcall-virtual.service; see VIRTUAL ADDRESSES in rollcall(1). A name can have two IPv4 and two "
+         "IPv6 addresses, all with one port. Each address must be unique and belong to no real host, as in "
+         "198.18.0.0/15. The name takes precedence over a tag or an instance that is called virtual."},
 };
 
 const struct config_section service_section = {"service",

@@ -7,6 +7,7 @@
 #include "base/must.h"
 #include "api/resp/listing.h"
 #include "nameserver/publish/resolve.h"
+#include "nameserver/publish/virtual.h"
 
 #define STEP_MS        100
 #define LINE_MAX_BYTES 65536
@@ -113,6 +114,19 @@ const char *publish_region_of(const struct publisher *p, const struct instance *
 const char *publish_region_name(const struct publisher *p, size_t region)
 {
     return NULL;
+}
+
+const struct config_virtual *publish_virtuals(const struct publisher *p, const char *service, size_t *n)
+{
+    *n = 0;
+    return NULL;
+}
+
+int publish_virtual_targets(struct publisher *p, const struct config_virtual *v, const uint8_t *client,
+                            size_t client_len, struct virtual_targets *out)
+{
+    *out = (struct virtual_targets){.n = 0};
+    return 0;
 }
 
 bool publish_has_spillover(const struct service *s, size_t region)

@@ -16,7 +16,7 @@ from cli_process import CliProcess
 from http_client import register
 from listing import instance, listed, pairs
 from ports import free_port
-from waiting import wait_until
+from waiting import stays, wait_until
 
 pytestmark = pytest.mark.seconds(120)
 
@@ -207,6 +207,17 @@ def test_clients_use_a_mixed_cluster(mixed, start_agent, programs, script, tmp_p
     follow_a_script(nodes, "db", script)
     assert agent.stop() == 0 and "BADARG" not in agent.log()
     assert_nothing_was_rejected(nodes)
+
+
+def test_a_virtual_address_is_refused_until_no_old_node_is_left(mixed):
+    new = mixed["new"]
+    settings = new.write("shared.conf", "[service web]\nvirtual = 198.18.0.10:80\n")
+    done = new.cli("config", "apply", settings, check=False)
+    assert done.returncode == 1 and "must first be upgraded" in done.stderr
+    new.cli("config", "apply", new.write("shared.conf", "[service web]\nttl = 2s\n"))
+    mixed["old"].wait_log("event=shared_settings_loaded")
+    wait_until(lambda: "[service web]" not in str(new.call("NODES")), what="the nodes agree on the section")
+    stays(lambda: "[service web]" not in str(new.call("NODES")), 3)
 
 
 def test_the_feature_level_rises_with_the_upgrade_of_the_last_old_node(cluster, server, programs):

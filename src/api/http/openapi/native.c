@@ -22,6 +22,7 @@ static const struct api_member service[] = {
     {"revision", "integer", REVISION},
     {"protection_ms", "integer", "The maximum remaining time in protection mode, or 0."},
     {"spillover", "array of string", "The regions whose clients also receive instances from other regions."},
+    {"virtual", "optional map of string", "The virtual addresses, with their names before the domain."},
     {"override_answer", "optional AnswerMode", NULL},
     {0},
 };

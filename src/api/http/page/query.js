@@ -56,7 +56,7 @@ $("query").addEventListener("submit", (event) => {
 $("query").addEventListener("keydown", (event) => event.key === "Escape" && close())
 
 // Returns the DNS names of a service without the domain, each with a record type and a description. See rollcalld(8).
-function names_of({name, instances}) {
+function names_of({name, instances, virtual = {}}) {
   if (name.includes(".")) return [] // such a service is not served in DNS
   const ports = new Set(instances.flatMap((i) => i.ports.map((p) => `_${p.name}._${p.protocol}`)))
   const fold_tag = (tag) => fold(tag).replace(/(^|\.)-/g, "$1_") // A label keeps its leading underscore.
@@ -67,17 +67,18 @@ function names_of({name, instances}) {
   return [[name, type, "The healthy instances"],
           [`all.${name}`, type, "Every healthy address, including standby instances"],
           [`peers.${name}`, type, "Every registered instance, healthy or not"],
+          ...Object.entries(virtual).map(([at, full]) => [full, at.startsWith("[") ? "AAAA" : "A", "A fixed address, for hosts that run rollcall-virtual", `${full} ${at}`]),
           ...[...ports].sort().map((port) => [`${port}.${name}`, "SRV", "A named port of the healthy instances"]),
           ...[...tags].sort().map((tag) => [`${taken.has(tag) ? "all." : ""}${tag}.${name}`, type, `The healthy instances with the tag ${tag}`])]
 }
 
-function name_button([name, type, title]) {
+function name_button([name, type, title, text = name]) {
   function onclick() {
     $("name").value = `${name}.${domain}`
     $("type").value = type
     run()
   }
-  return h("button", {type: "button", title, onclick}, name)
+  return h("button", {type: "button", title, onclick}, text)
 }
 
 // Fills `list` with a button for each DNS name of the service, which queries that name.

@@ -29,6 +29,7 @@ enum node_role {
     NODE_SRV_ONLY = 1, /* An alias such as _NAME._tcp, which has only the SRV records. */
     NODE_COMPLETE = 2, /* all.NAME and peers.NAME, whose responses have every address. */
     NODE_PEERS = 4,    /* peers.NAME, which has every member whatever its health and region, and never fails over. */
+    NODE_VIRTUAL_PARENT = 8, /* The empty non-terminal above a virtual name, which fails over like a missing name. */
 };
 
 struct answer_node {
@@ -39,7 +40,7 @@ struct answer_node {
     uint32_t n_children : 29; /* This and the next three are for the control thread only. */
     bool is_published : 1;    /* False for a node that exists only as an ancestor of other names. */
     bool is_cluster_node : 1; /* The name of a cluster node. */
-    bool is_name_server : 1;  /* The name ns.DOMAIN that the server has added. */
+    bool is_added : 1;        /* ns.DOMAIN or a virtual name, which the server has added. */
     _Atomic bool may_deny;    /* No static name lies below the name, so on_empty may cause NXDOMAIN. */
     _Atomic uint8_t role;     /* Flags of enum node_role. */
     uint8_t n_loose, len;

@@ -80,7 +80,8 @@ def test_rare_members_are_described(api):
                              text))
     described = {name for node in walk(api.document) for name in node.get("properties", {})}
     map_keys, notifier_members = {"lan", "wan", "build", "dc", "role"}, {"sent", "failed", "waiting", "failing"}
-    assert written - described == map_keys | notifier_members
+    only_in_resp = {"unusable"}  # of VIRTUAL
+    assert written - described == map_keys | notifier_members | only_in_resp
     optional = {name for node in walk(api.document) for name in node.get("properties", {})
                 if name.islower() and name not in node.get("required", [])}
     assert {name for name in optional if f'"{name}"' not in text} == set()

@@ -142,6 +142,15 @@ def test_every_listed_name_resolves(page):
         assert b.texts(".rcode b") == ["NOERROR"]
 
 
+def test_a_virtual_address_is_shown(page):
+    b = page.page
+    page.cli("config", "apply", page.write("shared.conf", "[service web]\nvirtual = 198.18.0.10:80\n"))
+    b.open(f"http://{page.http}/#/web")
+    b.wait(lambda: "virtual.web 198.18.0.10:80" in b.texts(".names button"))
+    b.click(".names button:last-child")
+    b.wait(lambda: "198.18.0.10" in "".join(b.texts("#answer > pre")))
+
+
 def test_agents_and_their_containers_are_shown(page, start_agent):
     b = page.page
     page.call("REGISTER", "db", "10.0.0.5", 5432, "SOURCE", "file db.json on paper")

@@ -163,6 +163,14 @@ def test_remote_service_is_not_denied_while_its_cluster_is_cut_off(server):
         assert dc1.dns.rcode(dc1.name("_ldap._tcp.example.com"), "SRV") == "NXDOMAIN"
 
 
+def test_a_tag_with_a_virtual_address_still_fails_over(clusters):
+    dc1, dc2, _ = clusters.servers
+    dc1.cli("config", "apply", dc1.write("shared.conf", "[service db]\nvirtual = primary=198.18.0.20:5432\n"))
+    dc2.call("REGISTER", "db", "10.2.0.1", 5432, "TAG", "primary")
+    assert dc1.query_records("primary.db.service.local") == ["10.2.0.1"]
+    assert dc1.query_records("virtual.primary.db.service.local") == ["198.18.0.20"]
+
+
 def test_one_unreachable_cluster_prevents_a_denial(clusters):
     dc1, _, dc3 = clusters.servers
     dc3.stop()

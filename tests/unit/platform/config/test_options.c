@@ -123,6 +123,7 @@ static void service_options_match_the_specification(void **state)
         {"protect_time", NULL, NULL, "1s", "1d", "0", "25h", "1m", RELOADS},
         {"min_instances", NULL, NULL, "0", "65535", "", "65536", "2", RELOADS},
         {"check", NULL, NULL, "ttl 15s", "tcp://:80", NULL, "ping", "tcp://:80", RELOADS},
+        {"virtual", NULL, NULL, "", "a=[fd00::1]:65535", "198.18.0.1", "127.0.0.1:80", "198.18.0.1:80", RELOADS},
     };
     config_check_section(&service_section, OPTIONS(specs), NULL);
 }

@@ -1,0 +1,61 @@
+/* Checks that this host has the rules for the virtual addresses. It tries them instead of reading them, so that it
+ * needs no privileges, and works in a container too. */
+#include "cli/doctor/doctor.h"
+
+#include <string.h>
+
+#include "cli/export/netfilter.h"
+
+/* Returns true if the name to look up is this virtual name in a domain. */
+static bool is_requested(const struct doctor *d, const char *name)
+{
+    char start[DOCTOR_NAME_MAX];
+    snprintf(start, sizeof(start), "%.*s", (int)strlen(name), d->service);
+    return label_equal(start, name) && d->service[strlen(name)] == '.';
+}
+
+/* Tries one item of the reply to VIRTUAL. Returns false after reporting a problem with the state `state`. */
+static bool check_address(struct doctor *d, const struct reply *item, enum doctor_state state)
+{
+    const char *name = reply_field_text(item, "name", ""), *text = reply_field_text(item, "address", "");
+    char address[IP_ADDRESS_TEXT_MAX];
+    struct ip_endpoint at;
+    int rc = ip_endpoint_parse(text, &at) ? netfilter_check_rules(&at) : 0;
+    if (rc == ERR_IO) {
+        buf_printf(&d->advice,
+                   "# Any route will do, because the rules replace the address:\nip route add %s dev INTERFACE\n",
+                   ip_endpoint_address(&at, address));
+        doctor_report(d, state, "this host has no route to %s (%s), so connections to it fail", name, text);
+    } else if (rc != 0) {
+        buf_puts(&d->advice, "apt-get install nftables conntrack\nsystemctl enable --now rollcall-virtual\n"
+                             "# If it runs already: journalctl -u rollcall-virtual\n");
+        doctor_report(d, state, "this host has no rules for %s (%s), so connections to it fail", name, text);
+    }
+    return rc == 0;
+}
+
+void doctor_virtual(struct doctor *d)
+{
+    struct reply r;
+    if (d->info.len == 0)
+        return;
+    char label[DOCTOR_NAME_MAX];
+    bool is_one_name = d->requested_name != NULL && label_is_first("virtual", d->service);
+    cli_fetch_optional(d->cli, "VIRTUAL", is_one_name ? doctor_service_label(d, label) : NULL, &r);
+    reply_trim_padding(&r);
+    bool is_ok = true;
+    size_t n_checked = 0;
+    for (size_t i = 0; is_ok && i < r.n; i++) {
+        if (is_one_name && !is_requested(d, reply_field_text(&r.items[i], "name", "")))
+            continue;
+        is_ok = check_address(d, &r.items[i], is_one_name ? DOCTOR_ERROR : DOCTOR_WARNING);
+        n_checked++;
+    }
+    if (is_ok && n_checked > 0)
+        doctor_report(d, DOCTOR_OK, "this host has the rules for %zu virtual address%s", n_checked,
+                      n_checked == 1 ? "" : "es");
+    if (is_one_name && reply_is_error(&r, "NOPERM"))
+        doctor_report(d, DOCTOR_WARNING, "this host's token may not read the service, so it gets no rules for %s",
+                      d->service);
+    reply_fini(&r);
+}

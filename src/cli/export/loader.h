@@ -1,0 +1,29 @@
+/* Implements `rollcall export --load`: keeps the kernel's table and the saved file equal to a struct virtual_table.
+ * Failures are printed once and retried, and leave the previous rules in effect. */
+#ifndef CLI_EXPORT_LOADER_H
+#define CLI_EXPORT_LOADER_H
+
+#include "cli/export/netfilter.h"
+
+struct rule_loader {
+    struct virtual_table *table; /* This and `path` are borrowed, and are set by the caller. The rest starts at zero. */
+    const char *path;
+    uint64_t handle;                     /* of the table that this process has loaded or found */
+    uint64_t tick_ms, retry_ms, save_ms; /* when the next of each may happen, on the monotonic clock */
+    bool is_inherited; /* The rules are those of an earlier process, and may be newer than the file. */
+    bool is_unsaved;
+    bool has_load_failed, has_conntrack_failed, has_save_failed;
+    struct netfilter_probes probes;
+};
+
+/* Restores the table from the file, and loads it unless the kernel has rules from an earlier process. Returns 0, or
+ * ERR_UNAVAILABLE if nft does not work. Call signals_block first. */
+int loader_start(struct rule_loader *l, struct err *e) MUST_CHECK;
+/* Loads the changes of the table. */
+void loader_apply(struct rule_loader *l);
+/* Does the periodic work if l->tick_ms has come: restores lost rules, ends probes and saves the file. */
+void loader_tick(struct rule_loader *l);
+/* Saves the file. With `removes_rules`, also deletes the kernel's table. */
+void loader_stop(struct rule_loader *l, bool removes_rules);
+
+#endif

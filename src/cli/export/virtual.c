@@ -1,0 +1,336 @@
+/* Keeps the table equal to the server's reply to VIRTUAL. After a change, only that service is read again.
+ *
+ * Names and addresses end up in firewall rules, so they are validated here, even those from the saved file. */
+#include "cli/export/virtual.h"
+
+#include <ifaddrs.h>
+#include <netinet/in.h>
+#include <string.h>
+
+#include "base/array.h"
+#include "base/io/clock.h"
+#include "base/text/cstr.h"
+#include "base/text/number.h"
+#include "base/xalloc.h"
+#include "cli/cli.h"
+#include "cli/export/catalog.h"
+
+#define HOLD_MS          30000
+#define READ_ALL_MS      60000 /* Neither WATCH nor INFO reveals a change of the regions or of the token's rights. */
+#define SINGLE_READS_MAX 16    /* If more addresses are stale, one request reads them all. */
+#define WEIGHT_MAX       (UINT64_C(1) << 40)
+
+void virtual_table_fini(struct virtual_table *t)
+{
+    for (size_t i = 0; i < t->n; i++)
+        free(t->entries[i].targets);
+    free(t->entries);
+    buf_fini(&t->networks);
+}
+
+struct virtual_entry *virtual_find(const struct virtual_table *t, const struct ip_endpoint *at)
+{
+    for (size_t i = 0; i < t->n; i++)
+        if (ip_endpoint_compare(&t->entries[i].at, at) == 0)
+            return &t->entries[i];
+    return NULL;
+}
+
+bool virtual_has_target(const struct virtual_entry *v, const struct ip_endpoint *at)
+{
+    for (size_t i = 0; i < v->n_targets; i++)
+        if (ip_endpoint_is_equal(&v->targets[i].at, at))
+            return true;
+    return false;
+}
+
+/* ── this host ── */
+
+static struct ip_endpoint socket_endpoint(const struct sockaddr *address)
+{
+    if (address->sa_family == AF_INET6)
+        return ip_endpoint_of(true, &((const struct sockaddr_in6 *)(const void *)address)->sin6_addr, 0);
+    return ip_endpoint_of(false, &((const struct sockaddr_in *)(const void *)address)->sin_addr, 0);
+}
+
+/* Appends an interface's IP address to `networks`. Skips link-local ones, which come and go with containers. */
+static void add_network(const struct ifaddrs *a, struct buf *networks)
+{
+    if (a->ifa_addr == NULL || a->ifa_netmask == NULL)
+        return;
+    if (a->ifa_addr->sa_family != AF_INET && a->ifa_addr->sa_family != AF_INET6)
+        return;
+    struct ip_endpoint network;
+    memset(&network, 0, sizeof(network)); /* The buffers are compared with their padding. */
+    const struct ip_endpoint address = socket_endpoint(a->ifa_addr), mask = socket_endpoint(a->ifa_netmask);
+    network.is_v6 = address.is_v6;
+    for (size_t i = 0; i < sizeof(mask.address); i++) {
+        network.address[i] = address.address[i];
+        network.port += (uint16_t)__builtin_popcount(mask.address[i]);
+    }
+    if (address_restricted_bits(network.is_v6, network.address) < 0)
+        buf_append(networks, &network, sizeof(network));
+}
+
+/* Returns true if the address is in one of this host's networks or, with `is_exact`, is the host's own. */
+static bool is_in_networks(const struct virtual_table *t, const struct ip_endpoint *at, bool is_exact)
+{
+    const struct ip_endpoint *networks = (const void *)t->networks.data;
+    for (size_t i = 0; i < t->networks.len / sizeof(*networks); i++) {
+        unsigned n_bits = is_exact ? 8 * sizeof(at->address) : networks[i].port;
+        if (networks[i].is_v6 == at->is_v6 && address_has_prefix(at->address, networks[i].address, n_bits))
+            return true;
+    }
+    return false;
+}
+
+bool virtual_is_own_address(const struct virtual_table *t, const struct ip_endpoint *at)
+{
+    return is_in_networks(t, at, true);
+}
+
+/* Rules for a mistyped address would cut this host off from a neighbour, or from the server that could correct them. */
+static void omit_real_hosts(struct virtual_table *t)
+{
+    for (struct virtual_entry *v = t->entries; v < t->entries + t->n; v++) {
+        char address[IP_ADDRESS_TEXT_MAX];
+        bool is_real = is_in_networks(t, &v->at, false) || ip_endpoint_compare(&v->at, &t->server) == 0;
+        if (is_real && !v->is_omitted)
+            cli_fail(CLI_OK, "%s: omitted %s, which is in a network of this host or is the server's address", v->name,
+                     ip_endpoint_address(&v->at, address));
+        t->needs_full_load |= is_real != v->is_omitted;
+        v->is_omitted = is_real;
+    }
+}
+
+void virtual_inspect_host(struct virtual_table *t)
+{
+    struct ifaddrs *all;
+    struct buf networks = {0};
+    if (getifaddrs(&all) != 0)
+        return;
+    for (const struct ifaddrs *a = all; a != NULL; a = a->ifa_next)
+        add_network(a, &networks);
+    freeifaddrs(all);
+    xbuf_check(&networks);
+    if (networks.len != t->networks.len || memcmp(buf_cstr(&networks), buf_cstr(&t->networks), networks.len) != 0)
+        t->needs_full_load = true;
+    buf_fini(&t->networks);
+    t->networks = networks;
+    omit_real_hosts(t);
+}
+
+/* ── entries ── */
+
+/* Sets the name and the address of a zeroed entry. Returns false if either is invalid. */
+static bool parse_head(const char *name, const char *address, struct virtual_entry *v)
+{
+    size_t len = strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789-_.");
+    if (name[len] != '\0' || len >= sizeof(v->name) || strncmp(name, "virtual.", strlen("virtual.")) != 0)
+        return false;
+    CSTR_COPY(v->name, name);
+    return ip_endpoint_parse(address, &v->at) && ip_endpoint_is_ordinary(&v->at);
+}
+
+/* Appends a target. Returns false if it is invalid. */
+static bool add_target(struct virtual_entry *v, const char *address, uint64_t weight)
+{
+    struct rule_target target = {.weight = weight};
+    if (!ip_endpoint_parse(address, &target.at) || !ip_endpoint_is_ordinary(&target.at))
+        return false;
+    if (target.at.is_v6 != v->at.is_v6 || weight == 0 || weight > WEIGHT_MAX)
+        return false;
+    v->targets = xrealloc(v->targets, (v->n_targets + 1) * sizeof(target));
+    v->targets[v->n_targets++] = target;
+    return true;
+}
+
+static bool has_same_targets(const struct virtual_entry *a, const struct virtual_entry *b)
+{
+    if (a->n_targets != b->n_targets)
+        return false;
+    for (size_t i = 0; i < a->n_targets; i++) {
+        const struct rule_target *x = &a->targets[i], *y = &b->targets[i];
+        if (!ip_endpoint_is_equal(&x->at, &y->at) || x->weight != y->weight)
+            return false;
+    }
+    return true;
+}
+
+static bool is_held(const struct virtual_table *t, const struct virtual_entry *v)
+{
+    return v->is_held && clock_mono_ms() < t->hold_ms;
+}
+
+/* Adds a parsed entry, or updates the one with its address. Takes over its targets. */
+static void merge(struct virtual_table *t, const struct virtual_entry *next)
+{
+    struct virtual_entry *v = virtual_find(t, &next->at);
+    if (v == NULL) {
+        t->entries = xcheck(array_reserve(t->entries, sizeof(*v), t->n, &t->cap, 16));
+        v = &t->entries[t->n++];
+        *v = (struct virtual_entry){.n_targets = 0};
+    }
+    if (strcmp(v->name, next->name) != 0 || v->at.port != next->at.port) {
+        CSTR_COPY(v->name, next->name);
+        v->at = next->at;
+        v->is_held = false;
+        t->needs_full_load = true;
+    }
+    if (next->has_unusable && !v->has_unusable)
+        cli_fail(CLI_OK,
+                 "%s: omitted instances without a port, or without an IPv%d address other than a loopback, "
+                 "link-local, metadata or virtual one",
+                 v->name, v->at.is_v6 ? 6 : 4);
+    v->has_unusable = next->has_unusable;
+    v->is_stale = false;
+    if (next->n_targets == 0 && is_held(t, v))
+        return;
+    v->is_held = false;
+    if (!has_same_targets(v, next)) {
+        v->is_changed = true;
+        for (size_t i = 0; i < v->n_targets && !v->has_lost_target; i++)
+            v->has_lost_target = !virtual_has_target(next, &v->targets[i].at);
+    }
+    free(v->targets);
+    v->targets = next->targets;
+    v->n_targets = next->n_targets;
+}
+
+/* Merges a line "# NAME ADDRESS [TARGET WEIGHT]...", and ignores any other. */
+static void restore_line(struct virtual_table *t, char *rest)
+{
+    struct virtual_entry v = {.n_targets = 0};
+    if (strcmp(strsep(&rest, " "), "#") != 0)
+        return;
+    const char *name = cstr_or_empty(strsep(&rest, " "));
+    bool is_valid = parse_head(name, cstr_or_empty(strsep(&rest, " ")), &v);
+    while (is_valid && rest != NULL) {
+        const char *address = strsep(&rest, " ");
+        is_valid = add_target(&v, address, number_or(strsep(&rest, " "), WEIGHT_MAX, 0));
+    }
+    if (is_valid)
+        merge(t, &v);
+    else
+        free(v.targets);
+}
+
+void virtual_restore(struct virtual_table *t, char *text)
+{
+    while (text != NULL)
+        restore_line(t, strsep(&text, "\n"));
+}
+
+/* ── reading ── */
+
+static const char *service_of(const struct virtual_entry *v)
+{
+    return strrchr(v->name, '.') + 1;
+}
+
+void virtual_connected(struct virtual_table *t, const struct client *c)
+{
+    struct sockaddr_storage peer;
+    socklen_t len = sizeof(peer);
+    if (getpeername(c->fd, (struct sockaddr *)&peer, &len) == 0 && peer.ss_family != AF_UNIX)
+        t->server = socket_endpoint((struct sockaddr *)&peer);
+    for (size_t i = 0; i < t->n; i++)
+        t->entries[i].is_held = t->entries[i].n_targets > 0;
+    t->hold_ms = clock_mono_ms() + HOLD_MS;
+    t->read_all_ms = 0;
+}
+
+bool virtual_mark_stale(struct virtual_table *t, const char *service)
+{
+    if (service == NULL) {
+        t->read_all_ms = 0;
+        return true;
+    }
+    bool has_any = false;
+    for (struct virtual_entry *v = t->entries; v < t->entries + t->n; v++) {
+        if (label_equal(service_of(v), service)) {
+            v->is_stale = true;
+            has_any = true;
+        }
+    }
+    return has_any;
+}
+
+/* Merges one item of the reply to VIRTUAL. Returns 0 or ERR_FORMAT. */
+static int merge_item(struct virtual_table *t, const struct reply *item, struct err *e)
+{
+    const struct reply *targets = reply_field_list(item, "targets");
+    struct virtual_entry v = {.has_unusable = reply_field_number(item, "unusable", 0) > 0};
+    bool is_valid = parse_head(reply_field_text(item, "name", ""), reply_field_text(item, "address", ""), &v);
+    for (size_t i = 0; is_valid && i < targets->n; i++)
+        is_valid = add_target(&v, reply_field_text(&targets->items[i], "address", ""),
+                              (uint64_t)reply_field_number(&targets->items[i], "weight", 0));
+    if (!is_valid) {
+        free(v.targets);
+        return err_set(e, ERR_FORMAT, "invalid reply to VIRTUAL: expected names, addresses and weights");
+    }
+    merge(t, &v);
+    return 0;
+}
+
+/* Merges the addresses of a service, or of all services for NULL. */
+static int fetch(struct virtual_table *t, struct client *c, const char *service, struct err *e)
+{
+    struct reply r;
+    int rc = client_call(c, (const char *const[]){"VIRTUAL", service}, service != NULL ? 2 : 1, &r, e);
+    if (rc != 0)
+        return rc;
+    if (r.type == REPLY_ERROR) {
+        rc = catalog_reply_error(&r, e);
+    } else if (r.type != REPLY_LIST) {
+        rc = err_set(e, ERR_FORMAT, "invalid reply to VIRTUAL: expected a list");
+    } else {
+        reply_trim_padding(&r);
+        for (size_t i = 0; rc == 0 && i < r.n; i++)
+            rc = merge_item(t, &r.items[i], e);
+    }
+    reply_fini(&r);
+    return rc;
+}
+
+/* Reads all addresses, and removes those that the server lacks, unless they are held. */
+static int read_all(struct virtual_table *t, struct client *c, struct err *e)
+{
+    for (size_t i = 0; i < t->n; i++)
+        t->entries[i].is_stale = true;
+    int rc = fetch(t, c, NULL, e);
+    if (rc != 0)
+        return rc;
+    size_t n_kept = 0;
+    t->read_all_ms = clock_mono_ms() + READ_ALL_MS;
+    for (struct virtual_entry *v = t->entries; v < t->entries + t->n; v++) {
+        if (is_held(t, v)) {
+            t->read_all_ms = t->hold_ms;
+        } else if (v->is_stale) {
+            free(v->targets);
+            t->needs_full_load = true;
+            continue;
+        }
+        v->is_stale = false;
+        t->entries[n_kept++] = *v;
+    }
+    t->n = n_kept;
+    return 0;
+}
+
+int virtual_read(struct virtual_table *t, struct client *c, struct err *e)
+{
+    size_t n_stale = 0;
+    int rc = 0;
+    for (size_t i = 0; i < t->n; i++)
+        n_stale += t->entries[i].is_stale;
+    if (n_stale > SINGLE_READS_MAX || clock_mono_ms() >= t->read_all_ms)
+        rc = read_all(t, c, e);
+    for (size_t i = 0; rc == 0 && i < t->n; i++) {
+        if (t->entries[i].is_stale)
+            rc = fetch(t, c, service_of(&t->entries[i]), e);
+        t->entries[i].is_stale = false;
+    }
+    virtual_inspect_host(t);
+    return rc;
+}

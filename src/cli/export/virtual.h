@@ -1,0 +1,67 @@
+/* This host's copy of the virtual addresses and their targets, from which the nftables format is written. See
+ * docs/design/virtual.md. */
+#ifndef CLI_EXPORT_VIRTUAL_H
+#define CLI_EXPORT_VIRTUAL_H
+
+#include "base/buf.h"
+#include "client/client.h"
+#include "model/spec/endpoint.h"
+
+#define VIRTUAL_NAME_MAX 160
+#define NFTABLES_TABLE   "rollcall" /* in the family inet */
+
+struct rule_target {
+    struct ip_endpoint at;
+    uint64_t weight;
+};
+
+struct virtual_entry {
+    char name[VIRTUAL_NAME_MAX]; /* virtual.[TAG.]SERVICE, which needs no escaping */
+    struct ip_endpoint at;
+    struct rule_target *targets; /* owned */
+    size_t n_targets;
+    bool has_unusable;    /* The server has omitted served instances. */
+    bool is_omitted;      /* It may be the address of a real host, so it has no rules. */
+    bool is_stale;        /* Its service has changed since it was read. */
+    bool is_held;         /* It keeps its targets while the server has none; see virtual_connected. */
+    bool is_changed;      /* Its targets have changed. The loader clears this and the next member. */
+    bool has_lost_target; /* Connections may lead to an instance that is no longer a target. */
+};
+
+struct virtual_table { /* Initially zero. */
+    struct virtual_entry *entries;
+    size_t n, cap;
+    bool needs_full_load;      /* More than targets has changed. The loader clears it. */
+    uint64_t read_all_ms;      /* When all addresses must be read again, on the monotonic clock. */
+    uint64_t hold_ms;          /* When is_held ends. */
+    struct ip_endpoint server; /* The address of the server in use. */
+    struct buf networks;       /* This host's addresses as struct ip_endpoint, with the prefix length as the port. */
+};
+
+void virtual_table_fini(struct virtual_table *t);
+/* Call after connecting. The server may have restarted without its registry or its settings, so for 30 s each address
+ * keeps its targets until the server has any for it. */
+void virtual_connected(struct virtual_table *t, const struct client *c);
+/* Notes that a service has changed, or that anything may have if `service` is NULL. Returns false if that does not
+ * concern the table. */
+bool virtual_mark_stale(struct virtual_table *t, const char *service);
+/* Reads what is stale from the server, and prints new warnings. Returns 0, an error of client_call, ERR_NOAUTH or
+ * ERR_UNAVAILABLE if the server rejects the request, or ERR_FORMAT. The table stays valid after an error. */
+int virtual_read(struct virtual_table *t, struct client *c, struct err *e) MUST_CHECK;
+/* Adds the addresses in a text from nftables_write_table, which is modified. Skips invalid lines. */
+void virtual_restore(struct virtual_table *t, char *text);
+/* Reads this host's addresses again, and updates is_omitted and needs_full_load. */
+void virtual_inspect_host(struct virtual_table *t);
+bool virtual_is_own_address(const struct virtual_table *t, const struct ip_endpoint *at);
+/* Returns the entry with this IP address, or NULL. */
+struct virtual_entry *virtual_find(const struct virtual_table *t, const struct ip_endpoint *at);
+bool virtual_has_target(const struct virtual_entry *v, const struct ip_endpoint *at);
+
+/* ── format_nftables.c ── */
+
+/* Appends the input for nft that replaces the whole table in one transaction. */
+void nftables_write_table(const struct virtual_table *t, struct buf *out);
+/* Appends the input that updates the entries with is_changed in a loaded table. */
+void nftables_write_changes(const struct virtual_table *t, struct buf *out);
+
+#endif

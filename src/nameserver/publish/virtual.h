@@ -1,0 +1,26 @@
+/* The virtual addresses in effect, and the instances to which they lead; see docs/design/virtual.md. Pointers to a
+ * struct config_virtual are valid until the next publish_configure. Control thread only. */
+#ifndef NAMESERVER_PUBLISH_VIRTUAL_H
+#define NAMESERVER_PUBLISH_VIRTUAL_H
+
+#include "nameserver/publish/publish.h"
+
+struct virtual_target {
+    struct ip_endpoint at;
+    uint64_t weight; /* Positive, and relative to the other targets of the address. */
+};
+
+struct virtual_targets {
+    struct virtual_target *items; /* The caller frees it. */
+    size_t n;
+    uint32_t n_unusable; /* Served instances that have no port, or no ordinary address of the right family. */
+};
+
+/* Returns the addresses of a service in any spelling, or of all services for NULL, and sets *n. */
+const struct config_virtual *publish_virtuals(const struct publisher *p, const char *service, size_t *n);
+/* Gets the targets of `v` for a host, whose address of 4 or 16 bytes selects its region. `client_len` is 0 if it is
+ * unknown. Returns 0, or ERR_NOMEM and no targets. */
+int publish_virtual_targets(struct publisher *p, const struct config_virtual *v, const uint8_t *client,
+                            size_t client_len, struct virtual_targets *out) MUST_CHECK;
+
+#endif

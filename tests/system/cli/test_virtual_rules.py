@@ -1,0 +1,479 @@
+"""Real connections through the rules of `rollcall export --format nftables`, between network namespaces."""
+
+import collections
+import contextlib
+import json
+import os
+import signal
+import socket
+import subprocess
+import threading
+
+import pytest
+
+import hosts
+from cli_process import CliProcess
+from lan import LanHost
+from virtual_host import Rules, endpoint
+from waiting import TIMEOUT_S, stays, wait_until
+
+pytestmark = pytest.mark.extended
+
+WEB, WEB6, DB = "198.18.0.10", "fd00:18::10", "198.18.0.20"
+SETTINGS = f"[service web]\nvirtual = {WEB}:80, [{WEB6}]:80\n[service db]\nvirtual = primary={DB}:5432\n"
+TOKEN = "app-0123456789abcdef"
+FIREWALL = """table inet firewall {
+    chain input { type filter hook input priority 0; policy drop; iif lo accept; ct state established,related accept; }
+    chain forward { type filter hook forward priority 0; policy drop; }
+}"""
+
+
+class Site:
+    """The client host has the rules, and its default route leads to the server's host, which does not forward."""
+
+    def __init__(self, make_server, directory, cleanup):
+        self.cleanup = cleanup
+        self.hosts = cleanup.enter_context(contextlib.closing(hosts.Hosts(0)))
+        for host in (LanHost(directory / "client"), *(hosts.Namespace() for _ in range(3))):
+            self.hosts.add(host)
+        self.client, self.router, self.a, self.b = self.hosts
+        self.client.write("resolv.conf", f"nameserver {self.router.address}\n")
+        for host in self.hosts:
+            host.address6 = f"fd00::{host.number + 1}"
+            host.run("ip", "address", "add", f"{host.address6}/64", "dev", "eth0", "nodad")
+        self.client.run("ip", "route", "add", "default", "via", self.router.address)
+        self.client.run("ip", "-6", "route", "add", "default", "via", self.router.address6)
+        with self.router:
+            self.server = make_server(config=SETTINGS, options={"registry.insecure": "yes"},
+                                      dns=f"{self.router.address}:53", registry=f"{self.router.address}:5380")
+        self.rules = Rules(self.client, f"{self.router.address}:5380", directory)
+        cleanup.callback(self.rules.close)
+
+    def call(self, *words):
+        with self.router:
+            return self.server.call(*words)
+
+    def configure(self, text):
+        self.server.write("rollcalld.conf", text)
+        self.server.signal(signal.SIGHUP)
+
+    def rollcall(self, *args):
+        with self.client:
+            return subprocess.run([*self.client.wrapper, self.server.client, "-s", self.rules.server, *args],
+                                  stdout=subprocess.PIPE, text=True, timeout=TIMEOUT_S, check=False).stdout
+
+    def listen(self, host, address, port):
+        """Starts a backend that answers each byte with its ADDRESS:PORT, and returns that."""
+        family = socket.AF_INET6 if ":" in address else socket.AF_INET
+        with host:
+            listener = socket.create_server((address, port), family=family)
+        self.cleanup.enter_context(listener)
+        self.cleanup.callback(listener.shutdown, socket.SHUT_RDWR)
+        name = endpoint(address, port)
+
+        def talk(connection):
+            with connection, contextlib.suppress(OSError):
+                while connection.recv(1):
+                    connection.sendall(name.encode())
+
+        def accept():
+            with contextlib.suppress(OSError):
+                while True:
+                    threading.Thread(target=talk, args=(listener.accept()[0],), daemon=True).start()
+
+        threading.Thread(target=accept, daemon=True).start()
+        return name
+
+    def backend(self, host, port, *attributes, address=None, service="web"):
+        """Starts and registers a backend, whose ID is its port."""
+        address = address or host.address
+        name = self.listen(host, address, port)
+        self.call("REGISTER", service, address, port, "ID", port, *attributes)
+        return name
+
+    def start(self, *targets):
+        self.rules.start()
+        self.rules.wait_for(WEB, *targets)
+
+    def connect(self, address=WEB, port=80, host=None, timeout=TIMEOUT_S):
+        with host or self.client:
+            return socket.create_connection((address, port), timeout)
+
+    def request(self, *args, **kw):
+        with self.connect(*args, **kw) as connection:
+            return ask(connection)
+
+    def shares(self, n, *args, **kw):
+        return collections.Counter(self.request(*args, **kw) for _ in range(n))
+
+    def attach(self, address, link, bridge=None):
+        """Returns a new namespace at the other end of a veth of the client host, which may be a port of a bridge."""
+        guest = self.cleanup.enter_context(contextlib.closing(hosts.Namespace()))
+        guest.address = address
+        self.client.run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "netns",
+                        f"/proc/self/fd/{guest.fd}", pass_fds=[guest.fd])
+        self.client.run("ip", "link", "set", link, *(["master", bridge] if bridge else []), "up")
+        guest.run("ip", "address", "add", f"{address}/24", "dev", "eth0")
+        guest.run("ip", "link", "set", "eth0", "up")
+        return guest
+
+    def containers(self, n):
+        self.client.run("ip", "link", "add", "br0", "up", "type", "bridge")
+        self.client.run("ip", "address", "add", "172.17.0.1/24", "dev", "br0")
+        self.client.run("sysctl", "net.ipv4.ip_forward=1")
+        guests = [self.attach(f"172.17.0.{i + 2}", f"veth{i}", "br0") for i in range(n)]
+        for guest in guests:
+            guest.run("ip", "route", "add", "default", "via", "172.17.0.1")
+        return guests
+
+
+def ask(connection):
+    connection.sendall(b"?")
+    return connection.recv(100).decode()
+
+
+@pytest.fixture
+def site(server, tmp_path):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    with contextlib.ExitStack() as cleanup:
+        yield Site(server, tmp_path, cleanup)
+
+
+# ── choosing an instance ──
+
+def test_connections_are_shared_exactly_and_reach_each_instance_at_its_port(site):
+    backends = [site.backend(host, port) for port, host in enumerate([site.a, site.b, site.a, site.client], 8001)]
+    site.start(*backends)
+    assert site.shares(40) == dict.fromkeys(backends, 10)
+
+
+def test_connections_follow_the_weights(site):
+    light, heavy = site.backend(site.a, 8001, "WEIGHT", 3), site.backend(site.b, 8002, "WEIGHT", 7)
+    site.start(light, heavy)
+    assert 90 < site.shares(500)[light] < 210  # six standard deviations
+
+
+def test_ipv6_leads_only_to_instances_with_ipv6(site):
+    v4 = site.backend(site.a, 8001)
+    v6 = [site.backend(host, port, address=host.address6) for host, port in ((site.b, 8002), (site.client, 8003))]
+    site.start(v4)
+    assert site.shares(4, WEB6) == dict.fromkeys(v6, 2)
+    assert "virtual.web: omitted instances without a port, or without an IPv6 address" in site.rules.log()
+
+
+def test_the_address_of_a_tag_follows_a_failover(site):
+    first, second = site.backend(site.a, 8001, "TAG", "primary", service="db"), site.backend(site.b, 8002, service="db")
+    site.start()
+    assert site.shares(2, DB, 5432) == {first: 2}
+    site.call("REGISTER", "db", site.b.address, 8002, "ID", 8002, "TAG", "primary")
+    site.call("REGISTER", "db", site.a.address, 8001, "ID", 8001)
+    site.rules.wait_for(DB, second)
+    assert site.request(DB, 5432) == second
+
+
+def test_overrides_and_new_settings_are_followed(site):
+    one, two = site.backend(site.a, 8001), site.backend(site.b, 8002)
+    site.start(one, two)
+    site.call("OVERRIDE", "web", 8001, "PRIORITY", 5)
+    site.rules.wait_for(WEB, two)
+    site.configure("[service web]\nvirtual = 198.18.0.77:81\n")
+    site.rules.wait_for("198.18.0.77", two)
+    wait_until(lambda: site.rules.targets(WEB) is None, what="the old address loses its rules")
+    assert site.request("198.18.0.77", 81) == two
+
+
+@pytest.mark.parametrize("address, port", [(WEB, 80), (WEB6, 80), (DB, 22)])
+def test_an_empty_service_or_another_port_refuses_at_once(site, address, port):
+    site.backend(site.a, 22, "TAG", "primary", service="db")
+    site.start()
+    for host in (site.client, *(site.containers(1) if address != WEB6 else [])):
+        with pytest.raises(ConnectionRefusedError):
+            site.connect(address, port, host)
+
+
+def test_the_export_can_be_loaded_by_hand_and_listed_again(site):
+    backends = [site.backend(site.a, 8001, "WEIGHT", 2), site.backend(site.client, 8002, "WEIGHT", 3)]
+    for _ in range(2):
+        site.rules.nft(site.rollcall("export", "--format", "nftables"))
+    site.rules.nft("flush ruleset\n" + site.rules.run("nft", "list", "ruleset"))
+    assert set(site.shares(60)) == set(backends)
+
+
+def test_without_load_a_watch_writes_the_file_and_leaves_the_kernel_alone(site):
+    with site.client, CliProcess(site.server, "export", "-f", "nftables", "--watch", "-o", site.rules.path) as export:
+        export.wait_line("wrote")
+        backend = site.backend(site.a, 8001)
+        wait_until(lambda: backend in site.rules.path.read_text())
+    assert site.rules.run("nft", "list", "ruleset") == ""
+
+
+def test_the_rules_load_in_a_user_namespace(site, tmp_path):
+    """As in an LXC container, where Linux forbids rules that rewrite packets."""
+    site.call("REGISTER", "web", "192.0.2.1", 8001)
+    nft = site.rules.tools["nft"]
+    script = 'ip link set lo up; ip address add 192.0.2.1 dev lo; "$0" -s unix:$1 export -f nftables | "$2" -f -'
+    subprocess.run(["unshare", "--user", "--map-root-user", "--net", "sh", "-ec", script, os.environ["ROLLCALL"],
+                    site.server.unix_path, nft.program], env=nft.env, check=True)
+
+
+# ── existing connections ──
+
+@pytest.mark.parametrize("virtual, family", [(WEB, socket.AF_INET), (WEB6, socket.AF_INET6)])
+def test_a_pending_connection_to_a_removed_instance_moves_on(site, virtual, family):
+    def backend(host, port):
+        return site.backend(host, port, address=host.address if virtual == WEB else host.address6)
+
+    site.rules.start()
+    site.rules.wait_for(virtual, backend(site.a, 8001))
+    site.request(virtual)  # fills the neighbour cache, so that the next SYN is lost silently
+    site.hosts.cut(site.a.number)
+    with site.client, socket.socket(family) as connection:
+        connection.setblocking(False)
+        connection.connect_ex((virtual, 80))
+        other = backend(site.b, 8002)
+        site.call("DEREGISTER", "web", 8001)
+        connection.settimeout(TIMEOUT_S)
+        assert ask(connection) == other
+
+
+def test_an_established_connection_survives_a_drain_but_is_reset_if_its_host_is_dead(site):
+    drained, dead = site.backend(site.a, 8001), site.backend(site.b, 8002)
+    site.start(drained, dead)
+    with site.connect() as one, site.connect() as two:
+        connections = {ask(one): one, ask(two): two}
+        site.call("DRAIN", "web", 8001)
+        site.rules.wait_for(WEB, dead)
+        site.hosts.cut(site.b.number)
+        site.call("DEREGISTER", "web", 8002)
+        site.rules.wait_log(f"reset the connections to {dead}")
+        with pytest.raises(ConnectionResetError):
+            ask(connections[dead])
+        assert ask(connections[drained]) == drained
+
+
+# ── routes, containers and firewalls ──
+
+def test_an_instance_behind_a_second_interface_needs_no_route_to_the_first(site):
+    remote = site.attach("192.168.5.2", "eth1")
+    site.client.run("ip", "address", "add", "192.168.5.1/24", "dev", "eth1")
+    backend = site.backend(remote, 8001)
+    site.start(backend)
+    assert site.request() == backend
+
+
+@pytest.mark.parametrize("bridge_netfilter", [0, 1])
+def test_a_container_reaches_a_remote_instance_a_neighbour_and_its_host(site, bridge_netfilter):
+    own, neighbour = site.containers(2)
+    with contextlib.suppress(OSError):  # The module may not be loaded.
+        site.client.run("sysctl", f"net.bridge.bridge-nf-call-iptables={bridge_netfilter}")
+    others = [site.backend(host, port) for port, host in enumerate([site.a, neighbour, site.client], 8001)]
+    itself = site.backend(own, 8004)
+    site.start(*others, itself)
+    assert set(site.shares(8, host=own)) == set(others)
+    assert site.shares(8) == dict.fromkeys([*others, itself], 2)
+
+
+def test_a_port_that_another_table_publishes_is_reached(site):
+    """Podman publishes ports with DNAT alone."""
+    caller, container = site.containers(2)
+    inner = site.listen(container, container.address, 80)
+    site.rules.nft("table ip engine {" + "".join(
+        f"chain {hook} {{ type nat hook {hook} priority -100;\n"
+        f"fib daddr type local tcp dport 32768 dnat to {inner}; }}\n"
+        for hook in ("output", "prerouting")) + "}")
+    site.call("REGISTER", "web", site.client.address, 32768)
+    site.start(f"{site.client.address}:32768")
+    assert site.request() == site.request(host=caller) == inner
+
+
+def test_the_host_is_no_relay_for_its_neighbours(site):
+    site.containers(0)
+    site.start(site.backend(site.a, 8001))
+    site.b.run("ip", "route", "add", WEB, "via", site.client.address)
+    with pytest.raises(OSError):
+        site.connect(host=site.b, timeout=2)
+
+
+def test_a_stateful_firewall_passes_connections_and_dns_and_keeps_its_forward_policy(site):
+    container, = site.containers(1)
+    site.rules.nft(FIREWALL)
+    backend = site.backend(site.a, 8001)
+    site.start(backend)
+    assert site.request() == backend
+    with site.client:
+        assert site.server.query_records("virtual.web.service.local", "A") == [WEB]
+    with pytest.raises(TimeoutError):
+        site.connect(host=container, timeout=0.5)
+    site.rules.nft("add rule inet firewall forward iifname br0 accept\n"
+                   "add rule inet firewall forward ct state established accept")
+    assert site.request(host=container) == backend
+
+
+def test_without_virtual_addresses_no_connection_is_tracked(site):
+    site.configure("")
+    wait_until(lambda: site.call("VIRTUAL") == [])
+    site.rules.start()
+    wait_until(site.rules.path.exists)
+    with site.client:
+        site.server.query("web.service.local", "A")
+    assert site.rules.run("conntrack", "-C") == "0\n"
+
+
+# ── addresses of real hosts ──
+
+def test_an_address_in_a_local_network_gets_no_rules(site):
+    neighbour = site.listen(site.b, site.b.address, 80)
+    site.configure(f"{SETTINGS}[service typo]\nvirtual = {site.b.address}:80\n")
+    site.start()
+    site.rules.wait_log(f"virtual.typo: omitted {site.b.address}")
+    assert site.request(site.b.address) == neighbour
+
+
+def test_the_address_of_a_remote_server_gets_no_rules_and_a_remote_host_can_still_connect(site):
+    site.client.run("ip", "address", "add", f"{site.client.address}/32", "dev", "eth0")
+    site.client.run("ip", "address", "delete", f"{site.client.address}/24", "dev", "eth0")
+    site.client.run("ip", "route", "replace", "default", "dev", "eth0")
+    site.configure(f"[service web]\nvirtual = {site.router.address}:80, {site.b.address}:80\n")
+    site.rules.start()
+    site.rules.wait_for(site.b.address)
+    assert site.rules.targets(site.router.address) is None
+    ssh = site.listen(site.client, site.client.address, 22)
+    assert site.request(site.client.address, 22, host=site.b) == ssh
+
+
+# ── failures ──
+
+@pytest.mark.parametrize("saves_rules", [False, True])
+def test_the_rules_return_after_a_flush_or_an_old_copy(site, saves_rules):
+    site.start()
+    saved = site.rules.run("nft", "list", "ruleset") if saves_rules else ""
+    backend = site.backend(site.a, 8001)
+    site.rules.wait_for(WEB, backend)
+    site.server.stop()
+    with site.connect() as connection:
+        site.rules.nft(f"flush ruleset\n{saved}")
+        site.rules.wait_for(WEB, backend)
+        assert site.request() == ask(connection) == backend
+
+
+def test_the_rules_outlast_a_restart_and_a_reboot_without_servers_but_not_a_stop(site):
+    backend = site.backend(site.a, 8001)
+    site.start(backend)
+    site.server.stop()
+    with site.connect() as connection:
+        assert site.rules.stop(signal.SIGTERM) == 0
+        assert site.request() == ask(connection) == backend
+    site.rules.nft("flush ruleset")
+    site.start(backend)
+    assert site.request() == backend
+    assert site.rules.stop(signal.SIGINT) == 0
+    assert site.rules.run("nft", "list", "ruleset") == ""
+
+
+@pytest.mark.seconds(60)
+def test_a_server_that_has_lost_its_registry_or_settings_does_not_empty_the_rules(site):
+    old, db = site.backend(site.a, 8001), site.backend(site.a, 8003, "TAG", "primary", service="db")
+    site.start(old)
+    site.server.stop()
+    site.server.write("rollcalld.conf", f"[service web]\nvirtual = {WEB}:80\n[service new]\nvirtual = 198.18.0.99:80\n")
+    with site.router:
+        site.server.start()
+    site.rules.wait_for("198.18.0.99")
+    assert (site.request(), site.request(DB, 5432)) == (old, db)
+    site.rules.wait_for(WEB, site.backend(site.b, 8002))
+    site.call("DEREGISTER", "web", 8002)
+    site.rules.wait_for(WEB)
+    assert site.request(DB, 5432) == db
+    wait_until(lambda: site.rules.targets(DB) is None, what="the removed address loses its rules")
+
+
+def test_a_scoped_token_follows_its_services_and_doctor_names_the_others(site, tmp_path):
+    for name, text in (("tokens", f"app {TOKEN} write=web\n"), ("token", TOKEN)):
+        (tmp_path / name).touch(0o600)
+        (tmp_path / name).write_text(text)
+    access = f"[access]\ntokens = {tmp_path / 'tokens'}\n"
+    site.configure(access + SETTINGS)
+    site.server.wait_log("event=reloaded")
+    site.rules.start("--token-file", tmp_path / "token")
+    site.rules.wait_for(WEB)
+    assert site.rules.targets(DB) is None
+    (status, message), = findings(site, "--token-file", tmp_path / "token", "virtual.primary.db")
+    assert status == "warning" and "may not read" in message
+    site.configure(f"{access}[service web]\nvirtual = 198.18.0.77:80\n")
+    wait_until(lambda: site.rules.targets("198.18.0.77") == set(), 45, "a poll, before the periodic read after 60 s")
+
+
+def test_a_huge_service_is_limited_and_does_not_block_the_others(site):
+    with site.router, site.server.redis().pipeline(transaction=False) as requests:
+        for i in range(4200):
+            requests.execute_command("REGISTER", "db", f"10.1.{i // 250}.{i % 250 + 1}", 80, "TAG", "primary")
+        requests.execute()
+    site.start(site.backend(site.a, 8001))
+    assert len(site.rules.targets(DB)) == 4096
+
+
+def test_a_silent_server_is_replaced_by_the_next(site, server):
+    with site.b:
+        second = server(config=SETTINGS, options={"registry.insecure": "yes"}, registry=f"{site.b.address}:5380")
+        second.call("REGISTER", "web", site.a.address, 8002)
+    site.rules.server += f",{site.b.address}:5380"
+    site.start(site.backend(site.a, 8001))
+    site.hosts.cut(site.router.number)
+    site.rules.wait_for(WEB, f"{site.a.address}:8002")
+
+
+def test_the_rules_stay_while_nft_fails_and_catch_up_afterwards(site):
+    old = site.backend(site.a, 8001)
+    site.start(old)
+    (site.rules.programs / "nft").rename(site.rules.programs / "away")
+    new = site.backend(site.b, 8002)
+    site.rules.wait_log("nft failed: the program is not installed; the previous rules remain")
+    stays(lambda: site.request() == old, 0.3)
+    (site.rules.programs / "away").rename(site.rules.programs / "nft")
+    site.rules.wait_for(WEB, old, new)
+    assert site.rules.log().count("nft failed") == 1
+
+
+def test_it_needs_nft_to_start_but_not_conntrack(site):
+    for program in ("nft", "conntrack"):
+        (site.rules.programs / program).rename(site.rules.programs / f"{program}.away")
+    site.rules.start()
+    assert site.rules.process.wait(TIMEOUT_S) == 1
+    (site.rules.programs / "nft.away").rename(site.rules.programs / "nft")
+    site.start(site.backend(site.a, 8001))
+    site.call("DEREGISTER", "web", 8001)
+    site.rules.wait_log("conntrack failed: the program is not installed")
+    site.rules.wait_for(WEB, site.backend(site.b, 8002))
+
+
+def test_a_damaged_file_cannot_inject_a_rule(site):
+    site.server.stop()
+    site.rules.path.write_text("add table ip evil\n# virtual.x;flush 198.18.0.5:80\n"
+                               f"# virtual.x {DB}:80 127.0.0.1:22 1\n"
+                               f"# virtual.y\n#\n# virtual.web {WEB}:80 10.0.0.1:80 1\n# virtual.z 198.18.0.6:80 10.0.")
+    site.start("10.0.0.1:80")
+    assert site.rules.run("nft", "list", "tables") == "table inet rollcall\n"
+    assert site.rules.run("nft", "list", "ruleset").count("chain virtual.") == 1
+
+
+# ── doctor ──
+
+def findings(site, *args):
+    return [(finding["state"], finding["message"]) for finding in json.loads(site.rollcall("doctor", "--json", *args))
+            if finding["check"] == "virtual"]
+
+
+def test_doctor_says_when_a_host_lacks_the_rules_or_a_route(site):
+    site.backend(site.a, 8001)
+    site.router.run("ip", "route", "add", "unreachable", "default")
+    site.router.run("sysctl", "net.ipv4.ip_forward=1")
+    (status, message), = findings(site)
+    assert status == "warning" and "has no rules" in message
+    (status, message), = findings(site, "virtual.web")
+    assert status == "error" and f"has no rules for virtual.web ({WEB}:80)" in message
+    site.start(f"{site.a.address}:8001")
+    assert [status for status, _ in findings(site) + findings(site, "virtual.web")] == ["ok", "ok"]
+    site.client.run("ip", "route", "delete", "default")
+    (status, message), = findings(site, "virtual.web")
+    assert status == "error" and "has no route" in message
