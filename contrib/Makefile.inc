@@ -14,6 +14,7 @@ EXTRA_DIST += \
 	contrib/stage.sh \
 	contrib/systemd/rollcall-agent.service.in \
 	contrib/systemd/rollcall-resolver.service.in \
+	contrib/systemd/rollcall-virtual.service.in \
 	contrib/systemd/rollcalld.service.in \
 	contrib/systemd/rollcall.sysusers \
 	contrib/test \
@@ -72,7 +73,11 @@ release: dist
 
 # systemd also searches /usr/local/lib. Packages override this with systemdunitdir=/lib/systemd/system.
 systemdunitdir = $(prefix)/lib/systemd/system
-nodist_systemdunit_DATA =
+nodist_systemdunit_DATA = contrib/systemd/rollcall-virtual.service
+CLEANFILES += contrib/systemd/rollcall-virtual.service
+contrib/systemd/rollcall-virtual.service: contrib/systemd/rollcall-virtual.service.in Makefile
+	$(AM_V_GEN)$(MKDIR_P) contrib/systemd && \
+	sed -e 's|@bindir[@]|$(bindir)|g' $(srcdir)/contrib/systemd/rollcall-virtual.service.in > $@
 
 if WITH_AGENT
 nodist_systemdunit_DATA += contrib/systemd/rollcall-agent.service

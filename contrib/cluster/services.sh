@@ -223,6 +223,7 @@ $generated
 Environment=ROLLCALL_TOKEN_FILE=$state/host.token
 END
     when_changed agent "$client_config" "$state/ca.pem" "$state/host.token" -- systemctl try-restart rollcall-agent
+    when_changed virtual "$client_config" "$state/ca.pem" -- systemctl try-restart rollcall-virtual
 }
 
 start_agent() {
@@ -305,6 +306,7 @@ remove_clients() {
         quietly systemctl disable --now $refresh_unit.timer
     fi
     [ ! -e "$client_config" ] || quietly systemctl disable --now rollcall-agent
+    [ ! -e "$client_config" ] || quietly systemctl disable --now rollcall-virtual
     rm -f "$units/$refresh_unit".{timer,service} "$units/$agent_drop_in" "$client_config"
     systemctl daemon-reload
 }
