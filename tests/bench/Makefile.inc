@@ -77,9 +77,9 @@ bench-agent: rollcalld rollcall rollcall-agent
 
 # Requires root. The PID namespace ends all programs of the benchmark if it is killed.
 .PHONY: bench-failover
-bench-failover: rollcalld
+bench-failover: rollcalld rollcall
 	$(srcdir)/tests/lib/peers "$(PEERS)" consul
-	ROLLCALL_TEST_PEERS="$(PEERS)" unshare --pid --mount-proc --fork --kill-child -- $(bench_run) failover
+	ROLLCALL_TEST_PEERS="$(PEERS)" unshare --pid --mount-proc --fork --kill-child -- $(bench_run) failover virtual
 
 .PHONY: bench-paths
 bench-paths: rollcalld $(bench_tools)

@@ -15,7 +15,8 @@ server that sends packets of the same size, which is the lower bound for a name 
 project's own load generators have a resolution of 3 to 6 %.
 """
 ORDER = ("Query paths", "Answers", "Forwarding", "Renewals", "Checks", "Silent clients", "Scale", "Store", "Cluster",
-         "Large cluster", "Import and export", "Import from Consul", "HTTP", "Agent", "Control thread", "Failover")
+         "Large cluster", "Import and export", "Import from Consul", "HTTP", "Agent", "Control thread", "Failover",
+         "Virtual addresses")
 
 
 def quartiles(values):

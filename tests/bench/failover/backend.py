@@ -1,6 +1,6 @@
 """A backend that replies with its own address over HTTP, HTTPS, PostgreSQL and gRPC, and passes every type of check.
 
-    python3 backend.py ADDRESS CERTIFICATE KEY      prints "ready" once it is listening
+    python3 backend.py ADDRESS CERTIFICATE KEY HTTP_PORT      prints "ready" once it is listening
 
 One process serves all ports, so that a signal affects all clients and checks at the same moment."""
 
@@ -39,11 +39,11 @@ async def listen(serve, address, port, tls=None):
     await asyncio.start_server(handle, address, port, ssl=tls, backlog=1024)
 
 
-async def main(address, certificate, key):
+async def main(address, certificate, key, http_port):
     greeter = Greeter(address)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(certificate, key)
-    await listen(greeter.http, address, 80)
+    await listen(greeter.http, address, int(http_port))
     await listen(greeter.http, address, 443, tls)
     await listen(greeter.postgres, address, 5432)
     server = start_grpc(address)

@@ -38,6 +38,7 @@ CLIENTS = {
     "nginx-upstream": Client("nginx, `upstream`", "nginx"),
     "haproxy": Client("HAProxy", "haproxy"),
 }
+ALL_CLIENTS = {**CLIENTS, "once": Client("Python, resolving once", sys.executable, method="once")}
 
 # `backend` is the address that responded in time, or None. `start` is Unix time.
 Request = namedtuple("Request", "start backend")
@@ -94,8 +95,9 @@ def find_psql():
 class ClientHost:
     """Runs the chosen clients against `systems`, which share a name server."""
 
-    def __init__(self, host, path, systems, chosen):
-        self.host, self.path = host, path
+    def __init__(self, host, path, systems, chosen, period_ms=None):
+        """`period_ms` replaces the period of each client."""
+        self.host, self.path, self.period_ms = host, path, period_ms
         self.streams = [(client, system) for client in chosen for system in systems]
         self.requesters = []
         self.resolver = systems[0].name_servers[0].address
@@ -114,7 +116,7 @@ class ClientHost:
     def proxy_sections(self, program):
         sections = ""
         for number, (client, system) in enumerate(self.streams):
-            if CLIENTS[client].program == program:
+            if ALL_CLIENTS[client].program == program:
                 name = system.name(HTTP)
                 sections += PROXY_SECTIONS[client].format(port=FIRST_PROXY_PORT + number, name=name,
                                                           srv_name="_" + name.replace(".", "._tcp.", 1))
@@ -136,11 +138,11 @@ class ClientHost:
         """Returns the streams of one requester. The label of a stream is its index."""
         arguments = []
         for number, (key, system) in enumerate(self.streams):
-            client, target = CLIENTS[key], system.name(HTTP)
+            client, target = ALL_CLIENTS[key], system.name(HTTP)
             if key in PROXY_SECTIONS:
                 target = f"127.0.0.1:{FIRST_PROXY_PORT + number}"
             if client.requester == requester:
-                arguments.append(f"{number},{client.period_ms},{client.method},{target}")
+                arguments.append(f"{number},{self.period_ms or client.period_ms},{client.method},{target}")
         return arguments
 
     def start(self, classes):

@@ -35,10 +35,11 @@ class Network:
         self.key_pair = Authority(directory, "ca").issue(directory / "backend")
         self.processes = {}
 
-    def start_backends(self, hosts):
+    def start_backends(self, hosts, ports=None):
+        """`ports` is {host: HTTP port}, which is 80 by default."""
         for host in hosts:
             self.processes[host] = host.start(sys.executable, "-B", HERE / "backend.py", host.address, *self.key_pair,
-                                              stdout=subprocess.PIPE)
+                                              ports[host] if ports else 80, stdout=subprocess.PIPE)
         for host in hosts:
             with self.processes[host].stdout as output:
                 if output.readline() != b"ready\n":

@@ -36,6 +36,15 @@ def fetch_from_first_address(name, timeout_s):
     return fetch(address, timeout_s)
 
 
+@functools.cache
+def first_address(name):
+    return socket.getaddrinfo(name, 80, type=socket.SOCK_STREAM)[0][4][0]
+
+
+def fetch_from_remembered_address(name, timeout_s):
+    return fetch(first_address(name), timeout_s)
+
+
 def output(command, timeout_s):
     return subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL,
                           timeout=timeout_s, check=False).stdout
@@ -61,7 +70,8 @@ def call_grpc(name, timeout_s):
     return grpc_method(name)(b"", timeout=timeout_s)
 
 
-METHODS = {"http": fetch, "first": fetch_from_first_address, "curl": curl, "psql": psql, "grpc": call_grpc}
+METHODS = {"http": fetch, "first": fetch_from_first_address, "once": fetch_from_remembered_address,
+           "curl": curl, "psql": psql, "grpc": call_grpc}
 
 
 def request(label, send):

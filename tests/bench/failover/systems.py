@@ -2,7 +2,8 @@
 
 A system has one service for each type of check. It offers the same operations as the others:
 
-    register(host, check, is_new)   `is_new` is true if the registration is the event of the trial
+    register(host, check, is_new)   `is_new` is true if the registration is the event of the trial; a port may follow
+    deregister(host)                removes an instance with an HTTP check
     drain()                         begins a planned stop of the subject
     name(check)                     the DNS name of the service
     name_servers                    the hosts that answer queries"""
@@ -26,10 +27,10 @@ class Rollcall:
     title, domain = OURS, "service.local"
     # Each check has its own port. When a connection closes, rollcalld probes all checks of that port, which would make
     # the TCP check look as fast as the HTTP check.
-    SPECS = {HTTP: "http://:80/", HTTPS: "https://:443/ insecure=yes", GRPC: "grpc://:50051", TCP: "tcp://:5432"}
+    SPECS = {HTTP: "http://:{port}/", HTTPS: "https://:443/ insecure=yes", GRPC: "grpc://:50051", TCP: "tcp://:5432"}
 
-    def __init__(self, network, cleanup):
-        self.network, self.cleanup = network, cleanup
+    def __init__(self, network, cleanup, config=None):
+        self.network, self.cleanup, self.config = network, cleanup, config
         self.nodes = {}
         self.start()
         self.name_servers = list(self.nodes)
@@ -41,7 +42,7 @@ class Rollcall:
         options = {"registry.insecure": "yes", "registry.lease_default": None, "server.sandbox": None,
                    "forward.upstreams": "", **options}
         node = Server(dev=False, dns=f"{host.address}:53", registry=f"{host.address}:5380", http="", options=options,
-                      through=host.wrapper)
+                      config=self.config, through=host.wrapper)
         self.cleanup.callback(node.clean)
         with host:
             node.start()
@@ -56,9 +57,12 @@ class Rollcall:
         with host:
             return self.nodes[host].call(*words)
 
-    def register(self, host, check, is_new):
-        self.call(host, "REGISTER", check.lower(), host.address, 80, "ID", host.number, "TTL", "1h",
-                  "CHECK", self.SPECS[check])
+    def register(self, host, check, is_new, port=80):
+        self.call(host, "REGISTER", check.lower(), host.address, port, "ID", host.number, "TTL", "1h",
+                  "CHECK", self.SPECS[check].format(port=port))
+
+    def deregister(self, host):
+        self.call(host, "DEREGISTER", HTTP.lower(), host.number)
 
     def drain(self):
         """Returns the seconds for which `rollcall drain --wait` would wait."""
@@ -132,8 +136,8 @@ class Consul:
     def service(self, check):
         return f"{check.lower()}{self.interval}"
 
-    def register(self, host, check, is_new):
-        targets = {HTTP: {"HTTP": f"http://{host.address}/"},
+    def register(self, host, check, is_new, port=80):
+        targets = {HTTP: {"HTTP": f"http://{host.address}:{port}/"},
                    HTTPS: {"HTTP": f"https://{host.address}/", "TLSSkipVerify": True},
                    GRPC: {"GRPC": f"{host.address}:50051"},
                    TCP: {"TCP": f"{host.address}:5432"}}
@@ -141,8 +145,11 @@ class Consul:
         if not is_new:
             # Waiting for the first probe would put the event at the same point of the interval in every trial.
             definition["Status"] = "passing"
-        service = {"Name": self.service(check), "Address": host.address, "Port": 80, "Check": definition}
+        service = {"Name": self.service(check), "Address": host.address, "Port": port, "Check": definition}
         self.agents.request(host, "PUT", "agent/service/register", json.dumps(service).encode())
+
+    def deregister(self, host):
+        self.agents.request(host, "PUT", f"agent/service/deregister/{self.service(HTTP)}")
 
     def drain(self):
         """Does what `consul maint -enable -service` does. Consul has no waiting time of its own."""

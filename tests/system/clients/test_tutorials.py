@@ -365,6 +365,11 @@ def test_upgrades_and_backups(terminal, guide):
 
 
 @pytest.mark.extended
+def test_virtual_addresses(terminal, guide):
+    terminal.start_server()
+    guide.finish()
+
+
 def test_zone_files(terminal, guide):
     terminal.write("/etc/rollcall/db.service", guide.take("$TTL"))
     terminal.write("/etc/rollcall/db.192.168.1", "1 PTR router.example.")
