@@ -32,6 +32,12 @@ static const char *const state_names[] = {"ok", "warning", "error"};
 
 /* ── findings ── */
 
+/* The other snippets configure resolvers, which may run on any host. */
+static bool is_for_this_host(const char *snippet)
+{
+    return strcmp(snippet, "resolv") == 0 || strcmp(snippet, "resolved") == 0 || strcmp(snippet, "networkmanager") == 0;
+}
+
 void doctor_advise(struct doctor *d, const char *snippet)
 {
     char config[PATH_MAX], search[DOCTOR_SEARCH_MAX];
@@ -39,7 +45,7 @@ void doctor_advise(struct doctor *d, const char *snippet)
     const struct snippet_values v = {.domain = d->domain,
                                      .search = search,
                                      .servers = nodes,
-                                     .n_servers = doctor_find_nodes(d, nodes),
+                                     .n_servers = doctor_find_nodes(d, is_for_this_host(snippet), nodes),
                                      .config = config};
     struct buf text = {0};
     doctor_safe_search_list(d, search);

@@ -78,8 +78,8 @@ void doctor_report(struct doctor *d, enum doctor_state state, const char *fmt, .
  * d->info. With --dns, the server is not contacted. Returns 0, or the error with which fetching INFO failed. */
 int doctor_find_server(struct doctor *d, struct err *e) MUST_CHECK;
 /* Gets the DNS listeners of the server and of the other nodes of its cluster, and returns their number. Warns on stderr
- * about a node that is omitted. */
-size_t doctor_find_nodes(struct doctor *d, struct snippet_server out[DOCTOR_NODES_MAX]);
+ * about a node that is omitted. Unless `is_for_this_host`, a node's own address is preferred to loopback. */
+size_t doctor_find_nodes(struct doctor *d, bool is_for_this_host, struct snippet_server out[DOCTOR_NODES_MAX]);
 /* Gets the search domains of resolv.conf, separated by spaces, without those in the service domain. Gets "." if the
  * host searches only such domains, because an empty list stands for the domain of the host's name. */
 void doctor_safe_search_list(const struct doctor *d, char out[DOCTOR_SEARCH_MAX]);

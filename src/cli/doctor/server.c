@@ -197,7 +197,18 @@ static bool find_node(const struct doctor *d, const char *item, struct snippet_s
     return node.address[0] != '\0';
 }
 
-size_t doctor_find_nodes(struct doctor *d, struct snippet_server out[DOCTOR_NODES_MAX])
+/* Replaces the address in `out` with that of the server's own item of INFO cluster, if it listens there too. */
+static void use_node_address(struct doctor *d, const char *item, struct snippet_server *out)
+{
+    char address[INFO_ITEM_TEXT_MAX], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX];
+    if (!doctor_split_address(info_item_text(item, "address", address), host, port))
+        return;
+    const char *wildcard = strchr(host, ':') != NULL ? "::" : "0.0.0.0";
+    if (doctor_info_lists(d, "dns_listen", host, d->port) || doctor_info_lists(d, "dns_listen", wildcard, d->port))
+        strcpy(out->address, host);
+}
+
+size_t doctor_find_nodes(struct doctor *d, bool is_for_this_host, struct snippet_server out[DOCTOR_NODES_MAX])
 {
     char item[DOCTOR_LISTEN_MAX];
     size_t n = 1;
@@ -206,9 +217,10 @@ size_t doctor_find_nodes(struct doctor *d, struct snippet_server out[DOCTOR_NODE
     for (unsigned i = 0; n < DOCTOR_NODES_MAX; i++) {
         if (!server_info_row(buf_cstr(&d->info), "node", i, item, sizeof(item)))
             break;
-        if (info_item_number(item, "self"))
-            continue;
-        if (find_node(d, item, &out[n]))
+        bool is_self = info_item_number(item, "self");
+        if (is_self && !is_for_this_host && is_host_internal(d->address))
+            use_node_address(d, item, &out[0]);
+        if (!is_self && find_node(d, item, &out[n]))
             n++;
     }
     return n;

@@ -119,6 +119,19 @@ def test_bind_restarts_with_its_stub_zone_while_the_first_node_is_down(company):
 
 # ── the addresses of ns.DOMAIN ──
 
+@pytest.mark.parametrize("listen", ["127.0.0.1:53,ADDRESS:53", "0.0.0.0:53"])
+def test_snippet_that_is_printed_on_a_node_works_on_other_hosts(company, listen):
+    node = company.start_cluster(listen)[0]
+    wait_announced(company, NODES)
+
+    def snippet(name):
+        with company.hosts[0]:
+            return node.cli("doctor", "--server", f"unix:{node.unix_path}", "--snippet", name).stdout
+
+    assert f"forwarders {{ {' port 53; '.join(NODES)} port 53; }};" in snippet("bind")
+    assert "nameserver 127.0.0.1" in snippet("resolv")
+
+
 def test_nodes_announce_the_same_five_live_servers(company):
     c = company.start_cluster(options={"etcd.session": "4s", "etcd.max_staleness": "2s"})
     for n in range(4, 8):
