@@ -202,7 +202,9 @@ static bool should_stay(struct registry *r, struct entry *e, uint64_t now_ms)
 {
     const struct instance *i = &e->pub;
     struct instance_checks *checks = i->checks;
-    bool is_mass_silence = hosts_are_mostly_silent(r, now_ms) || spec_is_from_consul(i->spec);
+    if (spec_is_from_consul(i->spec)) /* No client would register it again, so it outlasts a failure of its probe. */
+        return checks->extended_s < SILENCE_MAX_S;
+    bool is_mass_silence = hosts_are_mostly_silent(r, now_ms);
     bool is_healthy = instance_is_healthy(i) && instance_state_is_served(entry_health(e, now_ms));
     if (!is_healthy || has_failing_check(i, true)) /* The agent's last word outweighs an open port. */
         return false;
@@ -242,11 +244,13 @@ void silence_update_lease(struct registry *r, struct entry *e, uint64_t now_ms, 
 uint32_t silence_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind,
                              uint32_t usual_ms)
 {
+    if (spec_is_from_consul(i->spec))
+        return kind != FAILURE_REFUSED && is_last_resort(i) ? UINT32_MAX : usual_ms;
     const struct check_state *port = port_probe_of(i);
     bool is_port_probe = port != NULL && strcmp(check->text, PORT_PROBE) == 0;
     if (is_port_probe && !port->has_succeeded) /* A firewall may be the cause, so the lease decides as usual. */
         return UINT32_MAX;
     bool is_mass_silence = registry_silence_counts(const_service_entry_of(i->service)->registry).is_mass;
-    bool may_be_cut_off = kind == FAILURE_TIMEOUT && (is_mass_silence || spec_is_from_consul(i->spec));
+    bool may_be_cut_off = kind == FAILURE_TIMEOUT && is_mass_silence;
     return may_be_cut_off && is_last_resort(i) ? UINT32_MAX : usual_ms;
 }

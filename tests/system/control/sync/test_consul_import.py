@@ -199,6 +199,23 @@ def test_outage_is_treated_like_silent_hosts(importer, consul):
         wait_until(lambda: not any(row.get("silent") for row in listed(s, "web")), what="the probes end")
 
 
+def test_instance_that_restarts_during_an_outage_returns(importer, consul):
+    with socket.create_server(("127.0.0.2", 0)) as primary, socket.create_server(("127.0.0.3", 0)) as replica:
+        endpoint = primary.getsockname()
+        consul.add("db", *endpoint, Tags=["primary"])
+        consul.add("db", *replica.getsockname())
+        s = importer(options=SQLITE)
+        wait_addresses(s, "primary.db", ["127.0.0.2"])
+        consul.fail()
+        wait_until(lambda: all(row.get("silent") for row in listed(s, "db")), what="the probes begin")
+        primary.close()
+        wait_addresses(s, "primary.db", [])
+        s.restart()
+        stays(lambda: len(listed(s, "db")) == 2 and addresses(s, "db") == ["127.0.0.3"], 5)  # Outlasts the lease.
+        with socket.create_server(endpoint):
+            wait_addresses(s, "primary.db", ["127.0.0.2"])
+
+
 def test_bad_responses_remove_nothing(importer, consul, tmp_path):
     consul.add("web", "10.0.0.1")
     write_secret(tmp_path / "token", TOKEN + "\n")
