@@ -40,6 +40,14 @@ static const struct owner *find_owner(const struct node_list *list, const char *
     return &n->owner;
 }
 
+/* Implements node_list.set_reads_consul. */
+static void set_reads_consul(const struct node_list *list, bool reads_consul)
+{
+    struct membership *m = CONTAINER_OF((uintptr_t)list, struct membership, node_list);
+    m->reads_consul = reads_consul;
+    m->is_key_outdated = true;
+}
+
 void node_set_host(struct node *n, const char *address)
 {
     char host[IP_ADDRESS_TEXT_MAX];
@@ -62,7 +70,8 @@ void liveness_init(struct membership *m)
 {
     const struct owner *self = &m->self->owner;
     node_set_host(m->self, m->ctx->options.address);
-    m->node_list = (struct node_list){.self = self, .find = find_owner, .report = report_owner};
+    m->node_list = (struct node_list){
+        .self = self, .find = find_owner, .report = report_owner, .set_reads_consul = set_reads_consul};
     m->node_list.is_one_host = strcmp(self->host, "127.0.0.1") == 0 || strcmp(self->host, "::1") == 0;
 }
 

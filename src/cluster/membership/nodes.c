@@ -22,6 +22,7 @@ static const struct record_field rows[] = {
     {"clock_ahead_s", offsetof(struct node_value, clock_ahead_s), true},
     {"clock_behind_s", offsetof(struct node_value, clock_behind_s), true},
     {"ns_offer", offsetof(struct node_value, ns_offer), false},
+    {"reads_consul", offsetof(struct node_value, reads_consul), true},
 };
 #define N_ROWS ARRAY_LEN(rows)
 
@@ -208,6 +209,7 @@ void node_format_own_key(const struct membership *m, struct buf *out)
     const struct node_value value = {.address = m->ctx->options.address,
                                      .token = m->session.token,
                                      .ns_offer = m->ns_offer[0] != '\0' ? m->ns_offer : NULL,
+                                     .reads_consul = m->reads_consul,
                                      .incarnation = m->session.status.incarnation,
                                      .staleness_ms = m->timing.announced_ms,
                                      .feature_level = FEATURE_LEVEL_OWN,
@@ -279,6 +281,7 @@ int node_set_key(struct node *n, const struct node_value *value, int64_t revisio
     n->key_revision = revision;
     n->clock_skew_s = (int64_t)(uint32_t)value->clock_ahead_s - (uint32_t)value->clock_behind_s;
     n->is_forgotten = mark_applies(n);
+    n->owner.reads_consul = value->reads_consul != 0;
     node_set_host(n, address);
     set_ns_offer(n, value->ns_offer != NULL ? value->ns_offer : "");
     return 0;

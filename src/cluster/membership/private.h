@@ -17,6 +17,7 @@ struct node_value {
     uint64_t staleness_ms; /* See timing_announcement. */
     uint64_t feature_level;
     uint64_t clock_ahead_s, clock_behind_s;
+    uint64_t reads_consul;
 };
 
 /* The key holders/NODE of another node. */
@@ -98,7 +99,8 @@ struct membership {
     bool is_list_dirty;    /* The version or revision of node_list must be raised. */
     bool is_level_current; /* node_list.feature_level reflects the copies. */
     bool has_older_node;   /* The log has named a node with a lower feature level. */
-    bool is_key_outdated;  /* The node key does not announce ctx->skew_ms or ns_offer yet. */
+    bool is_key_outdated;  /* The node key does not announce ctx->skew_ms, reads_consul or ns_offer yet. */
+    bool reads_consul;
     char ns_offer[NS_OFFER_MAX];
 
     struct etcd_session session;

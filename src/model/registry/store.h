@@ -58,6 +58,7 @@ struct owner {
     bool is_live;                   /* It has an etcd session. */
     bool is_down;                   /* It has no session, and no peer has reached it for the grace period. */
     bool is_listed;                 /* Clients see it in DNS and the HTTP API. */
+    bool reads_consul;              /* Its node key says that it has a current listing for [consul] import. */
 };
 
 #define NODE_DOWN_REASON "the node of this instance is down" /* The stored health reason of a host-bound instance. */
@@ -78,6 +79,8 @@ struct node_list {
     const struct owner *(*find)(const struct node_list *list, const char *name); /* Returns NULL if unknown. */
     /* Returns false for a node that operators no longer see, because it has left the cluster. */
     bool (*report)(const struct node_list *list, const struct owner *node, struct node_report *out);
+    /* Rewrites this node's key. self->reads_consul changes once etcd has delivered it, as on the other nodes. */
+    void (*set_reads_consul)(const struct node_list *list, bool reads_consul);
     uint64_t version;          /* Increases when the address or a flag of a node changes. */
     uint64_t revision;         /* The revision at which that last happened. */
     bool is_one_host;          /* This node's address is 127.0.0.1 or ::1, so all nodes share its loopback interface. */

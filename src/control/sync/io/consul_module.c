@@ -1,5 +1,5 @@
-/* Every node follows Consul, and the leader stores the instances. A twin is an imported instance with the service,
- * address and port of one of ours. It is registered only until ours has a verdict, and lends ours its tags.
+/* Every node follows Consul, and one stores the instances. A twin is an imported instance with the service, address
+ * and port of one of ours. It is registered only until ours has a verdict, and lends ours its tags.
  *
  * While the listing is not current, no instance is added. After STALL_MS, the healthy ones become silent, so that the
  * rules of model/registry/lease/silence.c decide how long they stay. */
@@ -22,6 +22,7 @@
 #include "platform/sys/secret.h"
 
 #define STALL_MS        6000 /* As for a silent client. It outlasts an election or a restart of Consul's agent. */
+#define HANDOVER_MS     1500 /* Until another node takes over. A single failed request must not rewrite the node key. */
 #define SILENT_LEASE_MS 4000
 #define STARTUP_MS      5000 /* Maximum time that startup waits for the first listing. */
 
@@ -44,12 +45,15 @@ struct consul_import {
     struct consul_source *source; /* NULL if the state is CONSUL_OFF. */
     struct consul_watch *watch;
     enum consul_state state;
-    bool has_listing;    /* A complete one has been applied. */
-    bool has_changes;    /* The borrowed tags must be reviewed. */
-    uint64_t stall_ms;   /* When a failure becomes CONSUL_STALLED, or UINT64_MAX. */
-    uint64_t startup_ms; /* Until when startup waits, or 0. */
-    struct buf digest;   /* Of this node's settings, while the state is CONSUL_OFF. */
-    char error[ERR_TEXT_MAX];
+    bool has_listing;     /* A complete one has been applied. */
+    bool has_changes;     /* The borrowed tags must be reviewed. */
+    bool is_announced;    /* This node has told the others that it reads Consul. */
+    uint64_t handover_ms; /* Until when it says so: UINT64_MAX while the listing is current. */
+    uint64_t stall_ms;    /* When a failure becomes CONSUL_STALLED, or UINT64_MAX. */
+    uint64_t startup_ms;  /* Until when startup waits, or 0. */
+    struct buf digest;    /* Of this node's settings, while the state is CONSUL_OFF. */
+    char url[CONSUL_URL_MAX + 1];
+    char error[ERR_TEXT_MAX + CONSUL_URL_MAX + NODE_NAME_MAX + sizeof(" (at  from node )")];
 };
 
 /* ── instances in both registries ── */
@@ -184,11 +188,29 @@ static bool nodes_disagree(struct consul_import *m)
     return false;
 }
 
+/* Returns the first live node, by name, that has announced a current listing, or NULL. */
+static const struct owner *first_reader(const struct node_list *nodes)
+{
+    const struct owner *first = NULL;
+    for (const struct owner *node = nodes != NULL ? nodes->self : NULL; node != NULL; node = node->next)
+        if (node->is_live && node->reads_consul && (first == NULL || strcmp(node->name, first->name) < 0))
+            first = node;
+    return first;
+}
+
+static bool another_node_reads(const struct consul_import *m)
+{
+    const struct owner *reader = first_reader(m->deps.nodes);
+    return reader != NULL && reader != m->deps.nodes->self;
+}
+
 static bool may_write(struct consul_import *m)
 {
     const struct node_list *nodes = m->deps.nodes;
     bool has_registry = m->deps.lifecycle->upgrade == UPGRADE_NONE;
-    if (!has_registry || !m->deps.role->is_leader || m->deps.role->is_joining)
+    const struct owner *reader = first_reader(nodes);
+    bool is_writer = reader != NULL ? reader == nodes->self : m->deps.role->is_leader;
+    if (!has_registry || !is_writer || m->deps.role->is_joining)
         return false;
     if (!nodes_may_use(nodes, FEATURE_CONSUL_IMPORT))
         return false;
@@ -204,6 +226,10 @@ static void set_state(struct consul_import *m, enum consul_state state)
 {
     if (state != m->state)
         reconciler_stop(&m->reconciler); /* The next tick compares everything. */
+    if (state == CONSUL_CURRENT)
+        m->handover_ms = UINT64_MAX;
+    else
+        m->handover_ms = clock_earlier(m->handover_ms, m->deps.time->mono_ms + HANDOVER_MS);
     m->state = state;
     m->stall_ms = UINT64_MAX;
 }
@@ -235,7 +261,13 @@ static void on_done(void *arg, const char *error)
 {
     struct consul_import *m = arg;
     bool was_failing = m->error[0] != '\0';
-    CSTR_COPY(m->error, cstr_or_empty(error));
+    const struct node_list *nodes = m->deps.nodes;
+    if (error == NULL)
+        m->error[0] = '\0';
+    else if (nodes == NULL)
+        snprintf(m->error, sizeof(m->error), "%s (at %s)", error, m->url);
+    else
+        snprintf(m->error, sizeof(m->error), "%s (at %s from node %s)", error, m->url, nodes->self->name);
     on_wake(m);
     if (error == NULL) {
         if (m->state != CONSUL_CURRENT)
@@ -246,8 +278,8 @@ static void on_done(void *arg, const char *error)
         m->has_changes = false;
         set_state(m, CONSUL_CURRENT);
     } else if (!was_failing) {
-        log_event(LOG_LEVEL_WARN, "import_stalled", "source", "consul", "reason", error, "impact",
-                  "imported instances stay while their ports are open, but are not updated", NULL);
+        log_event(LOG_LEVEL_WARN, "import_stalled", "source", "consul", "reason", m->error, "impact",
+                  "unless another node reads Consul, imported instances are probed instead of updated", NULL);
         set_state(m, CONSUL_UNKNOWN);
         m->stall_ms = m->deps.time->mono_ms + STALL_MS;
     }
@@ -281,6 +313,7 @@ static int follow(struct consul_import *m, const struct module_settings *setting
         m->error[0] = '\0';
         return 0;
     }
+    CSTR_COPY(m->url, url);
     if (m->source == NULL) {
         const struct import_sink sink = {m, on_add, on_withdraw, on_skipped, on_wake};
         int rc = consul_source_new(&sink, core_deps(m->deps.core)->publisher, random_u64(), &m->source);
@@ -360,6 +393,12 @@ static void tick(struct consul_import *m)
     uint64_t now_ms = m->deps.time->mono_ms;
     if (now_ms >= m->stall_ms)
         set_state(m, CONSUL_STALLED);
+    bool reads_consul = now_ms < m->handover_ms;
+    if (m->deps.nodes != NULL && reads_consul != m->is_announced) {
+        m->is_announced = reads_consul;
+        m->deps.nodes->set_reads_consul(m->deps.nodes, reads_consul);
+        main_loop_wake(m->deps.main_loop);
+    }
     if (m->source != NULL)
         import_tick(consul_source_import(m->source), now_ms);
     reconciler_tick(&m->reconciler, may_write(m));
@@ -382,7 +421,7 @@ static void check_self(struct consul_import *m)
                           .severity = SEVERITY_CRITICAL,
                           .is_cluster_wide = true,
                           .is_removed = m->state == CONSUL_OFF};
-    if (m->state == CONSUL_STALLED)
+    if (m->state == CONSUL_STALLED && !another_node_reads(m))
         c.reason = m->error;
     alerting_report(m->deps.alerting, &c);
 }
@@ -404,6 +443,8 @@ static uint64_t next_ms(const void *self)
     uint64_t due_ms = clock_earlier(m->stall_ms, reconciler_next_ms(&m->reconciler));
     if (m->source != NULL)
         due_ms = clock_earlier(due_ms, import_next_ms(m->reconciler.import));
+    if (m->is_announced)
+        due_ms = clock_earlier(due_ms, m->handover_ms);
     if (m->startup_ms != 0)
         due_ms = clock_earlier(due_ms, m->startup_ms);
     return due_ms;
@@ -431,14 +472,14 @@ static const struct metric rows[] = {
      "Consul's instances that could not be served completely.", AT(counts.skipped)},
     {"consul_import_failing", "rollcall_consul_import_failing", "1 while Consul cannot be read, otherwise 0.",
      AT(is_failing)},
-    {"consul_import_stalled", NULL, "Reason why Consul cannot be read, or empty.", AT(error)},
+    {"consul_import_stalled", NULL, "Reason why no node can read Consul, or empty.", AT(error)},
 };
 const struct metric_table consul_metrics = METRIC_TABLE(INFO_IMPORT, rows);
 
 static void collect(const void *self, struct metric_sink *sink)
 {
     const struct consul_import *m = self;
-    struct consul_values v = {.is_failing = m->error[0] != '\0', .error = m->error};
+    struct consul_values v = {.is_failing = m->error[0] != '\0', .error = another_node_reads(m) ? "" : m->error};
     if (m->source != NULL)
         import_counts(m->reconciler.import, &v.counts);
     metrics_emit(sink, &consul_metrics, &v);

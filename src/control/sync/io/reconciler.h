@@ -1,4 +1,4 @@
-/* Stores imported instances as registrations, which the cluster leader or a standalone server keeps in line with the
+/* Stores imported instances as registrations, which one cluster node or a standalone server keeps in line with the
  * keys. Each instance has a marker in its metadata.
  *
  * A changed key queues its instance. At the end of the event loop iteration, the reconciler compares the key with the

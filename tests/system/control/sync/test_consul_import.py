@@ -1,5 +1,6 @@
 """[consul] import with a fake Consul: the union of both registries, instances in both, and outages."""
 
+import contextlib
 import json
 import socket
 import ssl
@@ -322,3 +323,24 @@ def test_cluster(cluster, consul):
     second.write("rollcalld.conf", "")
     second.start()
     c.wait_answer("web", ["10.0.0.2"])
+
+
+def test_cluster_imports_while_any_node_reads_consul(cluster, consul):
+    with contextlib.closing(FakeConsul()) as other:
+        c = cluster(nodes=0)
+        options = {"health.allow": "127.0.0.0/8"}
+        leader = c.add_leader("n0", config=f"[consul]\nimport = {consul.url}\n", options=options)
+        c.add("n1", config=f"[consul]\nimport = {other.url}\n", options=options)
+        c.wait_answer("consul", ["10.9.9.9"])
+        consul.fail()
+        leader.wait_log("import_stalled")
+        other.add("web", "127.0.0.2", 0)
+        c.wait_answer("web", ["127.0.0.2"])
+        stays(lambda: not stall_reason(leader) and not listed(leader, "web")[0].get("silent"), 5)  # Past the 6 s.
+        assert "Consul import" not in leader.cli("alerts", check=False).stdout
+
+        other.fail()
+        wait_until(lambda: f"{consul.url} from node n0" in leader.cli("alerts", check=False).stdout, what="the alert")
+        wait_until(lambda: listed(leader, "web")[0].get("silent"), what="the leader treats it as an outage")
+        consul.recover()
+        c.wait_answer("web", [])
