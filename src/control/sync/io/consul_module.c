@@ -58,12 +58,20 @@ struct consul_import {
 
 /* ── instances in both registries ── */
 
-/* A check that is critical from the start has the same state after a failure, so only a success ends the doubt. */
+/* Returns whether the check can make the instance critical without any result: by its initial status, or by a TTL that
+ * expires because the heartbeats still go to Consul. Only a success that was not merely assumed ends that doubt. */
+static bool may_lack_result(const struct instance *i, const struct check_spec *check)
+{
+    if (check->type != CHECK_TTL || check->is_delegated || check->has_tag)
+        return check->initial == CHECK_CRITICAL && !i->has_passed;
+    return check->initial == CHECK_PASSING || check->initial == CHECK_WARNING || !i->has_passed;
+}
+
 static bool has_verdict(const struct instance *i)
 {
     enum instance_state state = instance_own_state(i);
-    for (size_t k = 0; state == STATE_CRITICAL && !i->has_passed && k < i->spec->n_checks; k++)
-        if (i->spec->more->checks[k].initial == CHECK_CRITICAL)
+    for (size_t k = 0; state == STATE_CRITICAL && k < i->spec->n_checks; k++)
+        if (may_lack_result(i, &i->spec->more->checks[k]))
             return false;
     return state != STATE_STARTING && state != STATE_LOST;
 }

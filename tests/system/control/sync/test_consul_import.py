@@ -154,6 +154,34 @@ def test_consul_client_moves_without_a_gap(importer, consul, check):
     wait_sources(s, "web", ["ours"])
 
 
+@pytest.mark.parametrize("check", [{}, {"Status": "passing"}])
+def test_ttl_that_expires_without_a_report_leaves_the_verdict_to_consul(importer, consul, check):
+    consul.add("web", "10.0.0.1", id="a")
+    s = importer(options=SQLITE)
+    assert register(s, "web", ID="a", Check={"TTL": "1s", **check}) == 200
+    wait_until(lambda: "no heartbeat" in s.cli("ls", "web").stdout, what="the TTL expires")
+    for _ in "before", "after the restart":
+        catch_up(s, consul)
+        assert addresses(s, "web") == ["10.0.0.1"]
+        s.restart()
+
+    def is_replaced_after_heartbeat():
+        assert http_request(s, "PUT", "/v1/agent/check/pass/service:a")[0] == 200
+        return len(listed(s, "web")) == 1
+    wait_until(is_replaced_after_heartbeat)
+
+
+def test_copied_file_with_a_ttl_check_waits_for_heartbeats(importer, consul, start_agent, tmp_path):
+    consul.add("web", "10.0.0.1")
+    s = importer()
+    start_agent(s)
+    definition = {"name": "web", "address": "10.0.0.1", "port": 80, "check": {"ttl": "1s"}}
+    (tmp_path / "services.d/web.json").write_text(json.dumps({"service": definition}))
+    wait_until(lambda: "no heartbeat" in s.cli("ls", "web").stdout, what="the TTL expires")
+    catch_up(s, consul)
+    assert addresses(s, "web") == ["10.0.0.1"]
+
+
 def test_file_borrows_tags_except_those_of_its_checks(importer, consul, tmp_path):
     definition = {"name": "db", "address": "10.0.0.1", "port": 80, "checks": ["ttl 1h tag=primary"]}
     (tmp_path / "db.json").write_text(json.dumps({"service": definition}))
