@@ -195,7 +195,7 @@ static bool needs_record(const struct alert *alert, const struct alert_update *u
     if (update->n_crashes > 0)
         return true;
     if (alert_kind_is_failure(update->event.kind))
-        return !is_active || alert->newest->event.kind != update->event.kind;
+        return !is_active || update->has_new_cause || alert->newest->event.kind != update->event.kind;
     if (is_active)
         return true;
     /* There is nothing to resolve, but explanations need a record of a subject that left without deregistering. */
@@ -272,6 +272,7 @@ void alert_tracker_condition(struct alert_tracker *tracker, const struct conditi
         .is_unregistered = c->is_cluster_wide, /* A lost node may never return, so its alert must be evictable. */
         .is_cluster_wide = c->is_cluster_wide,
         .names_node = c->names_node,
+        .has_new_cause = c->has_new_cause,
         .excluded = c->excluded,
     };
     if (c->reason != NULL) {

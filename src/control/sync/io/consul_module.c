@@ -47,6 +47,7 @@ struct consul_import {
     enum consul_state state;
     bool has_listing;     /* A complete one has been applied. */
     bool has_changes;     /* The borrowed tags must be reviewed. */
+    bool has_new_cause;   /* `error` has changed since the last self-check. */
     bool is_announced;    /* This node has told the others that it reads Consul. */
     uint64_t handover_ms; /* Until when it says so: UINT64_MAX while the listing is current. */
     uint64_t stall_ms;    /* When a failure becomes CONSUL_STALLED, or UINT64_MAX. */
@@ -265,32 +266,41 @@ static void on_wake(void *arg)
     main_loop_wake(((struct consul_import *)arg)->deps.main_loop);
 }
 
-static void on_done(void *arg, const char *error)
+static void on_failure(struct consul_import *m, const char *cause)
 {
-    struct consul_import *m = arg;
-    bool was_failing = m->error[0] != '\0';
-    const struct node_list *nodes = m->deps.nodes;
-    if (error == NULL)
-        m->error[0] = '\0';
-    else if (nodes == NULL)
-        snprintf(m->error, sizeof(m->error), "%s (at %s)", error, m->url);
+    char error[sizeof(m->error)];
+    if (m->deps.nodes == NULL)
+        snprintf(error, sizeof(error), "%s (at %s)", cause, m->url);
     else
-        snprintf(m->error, sizeof(m->error), "%s (at %s from node %s)", error, m->url, nodes->self->name);
-    on_wake(m);
-    if (error == NULL) {
-        if (m->state != CONSUL_CURRENT)
-            log_event(LOG_LEVEL_INFO, was_failing ? "import_resumed" : "imported", "source", "consul", NULL);
-        m->has_listing = true;
-        if (m->has_changes)
-            registry_set_tag_lender(m->registry, lend_tags, m, m->deps.time->now_ms);
-        m->has_changes = false;
-        set_state(m, CONSUL_CURRENT);
-    } else if (!was_failing) {
-        log_event(LOG_LEVEL_WARN, "import_stalled", "source", "consul", "reason", m->error, "impact",
-                  "unless another node reads Consul, imported instances are probed instead of updated", NULL);
+        snprintf(error, sizeof(error), "%s (at %s from node %s)", cause, m->url, m->deps.nodes->self->name);
+    if (strcmp(error, m->error) == 0)
+        return;
+    log_event(LOG_LEVEL_WARN, "import_stalled", "source", "consul", "reason", error, "impact",
+              "unless another node reads Consul, imported instances are probed instead of updated", NULL);
+    if (m->error[0] == '\0') {
         set_state(m, CONSUL_UNKNOWN);
         m->stall_ms = m->deps.time->mono_ms + STALL_MS;
     }
+    CSTR_COPY(m->error, error);
+    m->has_new_cause = true;
+}
+
+static void on_done(void *arg, const char *error)
+{
+    struct consul_import *m = arg;
+    on_wake(m);
+    if (error != NULL) {
+        on_failure(m, error);
+        return;
+    }
+    if (m->state != CONSUL_CURRENT)
+        log_event(LOG_LEVEL_INFO, m->error[0] != '\0' ? "import_resumed" : "imported", "source", "consul", NULL);
+    m->error[0] = '\0';
+    m->has_listing = true;
+    if (m->has_changes)
+        registry_set_tag_lender(m->registry, lend_tags, m, m->deps.time->now_ms);
+    m->has_changes = false;
+    set_state(m, CONSUL_CURRENT);
 }
 
 static void stop(void *self)
@@ -428,10 +438,12 @@ static void check_self(struct consul_import *m)
     struct condition c = {.subject = "Consul import",
                           .severity = SEVERITY_CRITICAL,
                           .is_cluster_wide = true,
+                          .has_new_cause = m->has_new_cause,
                           .is_removed = m->state == CONSUL_OFF};
     if (m->state == CONSUL_STALLED && !another_node_reads(m))
         c.reason = m->error;
     alerting_report(m->deps.alerting, &c);
+    m->has_new_cause = false;
 }
 
 static void on_event(void *self, enum module_event event)

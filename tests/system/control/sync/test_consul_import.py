@@ -222,6 +222,10 @@ def test_outage_is_treated_like_silent_hosts(importer, consul):
         assert addresses(s, "local") == ["127.0.0.8"], "this host cannot judge another's loopback address"
         assert alerts(s, "web") == []
 
+        consul.fail(403)
+        wait_until(lambda: "denies the token" in s.cli("alerts", check=False).stdout, what="the new cause")
+        assert "denies the token" in s.log()
+
         consul.recover()
         wait_addresses(s, "web", ["127.0.0.2", "127.0.0.3", "127.0.0.5", "127.0.0.6"])
         wait_until(lambda: "Consul import" not in s.cli("alerts", check=False).stdout, what="the alert is resolved")
