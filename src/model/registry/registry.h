@@ -108,7 +108,8 @@ struct event {
         struct {
             uint64_t hold_ms;
             bool has_crashed;
-            bool ends_hold; /* Removes no instance, but only a re-registration block. */
+            bool is_imported; /* Sent by an importer, which alone may remove an instance of Consul. */
+            bool ends_hold;   /* Removes no instance, but only a re-registration block. */
         } deregister;
         struct {
             bool off; /* Ends both kinds of drain. */

@@ -61,6 +61,7 @@ static void reconcile(struct reconciler *m, const struct pending_import *item)
         core_event(m->core, &ev, m->time);
     } else if (desired == NULL && existing != NULL) {
         ev.type = EVENT_DEREGISTER;
+        ev.u.deregister.is_imported = true;
         core_event(m->core, &ev, m->time);
     }
     spec_unref(desired);

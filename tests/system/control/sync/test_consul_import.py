@@ -113,8 +113,12 @@ def test_invalid_entries_are_skipped_and_reported_once(importer, consul):
 def test_clients_cannot_remove_or_forge_an_imported_instance(importer, consul):
     consul.add("web", "10.0.0.1")
     s = importer()
-    s.call("DEREGISTER", "web", listed(s, "web")[0]["id"])
-    wait_addresses(s, "web", ["10.0.0.1"])
+    id = listed(s, "web")[0]["id"]
+    result = s.cli("deregister", "web", id, check=False)
+    assert result.returncode != 0 and "deregister it in Consul" in result.stderr
+    status, _, body = http_request(s, "PUT", "/v1/catalog/deregister", json.dumps({"Node": "app1"}))
+    assert status == 400 and "deregister it in Consul" in body
+    assert addresses(s, "web") == ["10.0.0.1"]
     with pytest.raises(redis.ResponseError, match="reserved"):
         s.call("REGISTER", "web", "10.0.0.2", 80, "META", "consul-import", "yes")
 
