@@ -110,7 +110,8 @@ static int check_response(const struct consul_watch *w, CURLcode code, struct er
     if (status == 401 || status == 403)
         return err_set(e, ERR_IO, "Consul denies the token (HTTP status %ld)", status);
     if (status == 404 || status == 501)
-        return err_set(e, ERR_IO, "the server is not Consul (HTTP status %ld)", status);
+        return err_set(e, ERR_IO, "the server is not Consul, or the URL has a path such as /v1 (HTTP status %ld)",
+                       status);
     if (w->lacks_leader)
         return err_set(e, ERR_IO, "Consul has no leader");
     if (status != 200)

@@ -260,6 +260,7 @@ def test_bad_responses_remove_nothing(importer, consul, tmp_path):
     server_only = json.dumps([consul.nodes["server"]]).encode()
     for reply, reason in (
             ((403, {}, TOKEN.encode()), "denies the token"),
+            ((404, {}, b""), "the URL has a path"),
             ((200, {}, b"[]"), "lists no service"),
             ((200, {"X-Consul-Knownleader": "false"}, server_only), "no leader"),
             ((200, {}, server_only[:-1]), "not a list"),
