@@ -47,7 +47,7 @@ def reason(answer):
 def test_service_resolves_locally_or_by_failover(clusters):
     dc1, dc2, dc3 = clusters.servers
     dc2.call("REGISTER", "web", "10.2.0.1", 80, "ID", "a2")
-    dc3.call("REGISTER", "web", "10.3.0.1", 80, "ID", "a3", "TAG", "v1")
+    dc3.call("REGISTER", "web", "10.3.0.1", 80, "ID", "a3", "TAG", "v1", "TAG", "_mongodb._tcp")
     # Each remote cluster is a subdomain.
     assert dc1.query_records("web.dc2.service.local") == ["10.2.0.1"] and \
         dc1.query_records("web.dc3.service.local") == ["10.3.0.1"]
@@ -61,6 +61,7 @@ def test_service_resolves_locally_or_by_failover(clusters):
     assert reason(answer) == "no local instance: failover to dc2.service.local"
     assert dc1.query("web.service.local", "HTTPS").rcode() == dns.rcode.NOERROR
     assert dc1.query_records("v1.web.service.local") == ["10.3.0.1"]  # a tag of a service that is unknown locally
+    assert dc1.query_records("_mongodb._tcp.web.service.local") == ["10.3.0.1"]
     assert dc1.query_records("all.web.service.local") == dc1.query_records("ALL.web.service.local") == ["10.2.0.1"]
     assert dc1.query_records("all.v1.web.service.local") == ["10.3.0.1"]
     assert dc1.dns.dig("+short", "SRV", "_web._tcp.service.local") == "0 1 80 a2.web.dc2.service.local.\n"
