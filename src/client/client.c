@@ -44,7 +44,8 @@
 /* Returns the time limit for a request that starts now. */
 static struct client_wait new_time_limit(const struct client_options *o)
 {
-    return (struct client_wait){.deadline_ms = clock_mono_ms() + o->timeout_ms, .interrupt_fd = o->interrupt_fd};
+    return (struct client_wait){
+        .deadline_ms = clock_mono_ms() + o->timeout_ms, .interrupt_fd = o->interrupt_fd, .task = o->task};
 }
 
 /* Reacts to an interrupt: stops watching for it, and leaves the request at most CLIENT_INTERRUPT_MS. */
@@ -56,30 +57,32 @@ static void shorten_time_limit(struct client_wait *w)
 }
 
 /* Returns the timeout for poll: the time until the deadline, or -1 for none. */
-static int poll_timeout_ms(const struct client_wait *w)
+static int poll_timeout_ms(uint64_t deadline_ms)
 {
     uint64_t now_ms = clock_mono_ms();
-    if (w->deadline_ms <= now_ms)
+    if (deadline_ms <= now_ms)
         return 0;
-    uint64_t left_ms = w->deadline_ms - now_ms;
+    uint64_t left_ms = deadline_ms - now_ms;
     return left_ms > INT32_MAX ? -1 : (int)left_ms;
 }
 
-/* Waits until one of the `n` descriptors is ready. `fds` has room for one more, the interrupt, which shortens the
- * deadline in `w`. Returns 0, or ERR_IO at the deadline or if poll fails. */
+/* Waits until one of the `n` descriptors is ready. `fds` has room for two more: the task's, and the interrupt, which
+ * shortens the deadline in `w`. Returns 0, or ERR_IO at the deadline or if poll fails. */
 static int wait_for(struct client_wait *w, struct pollfd *fds, size_t n, struct err *e)
 {
     for (;;) {
+        uint64_t task_ms = w->task != NULL ? w->task->run(w->task->arg) : UINT64_MAX;
         fds[n] = (struct pollfd){.fd = w->interrupt_fd, .events = POLLIN};
-        int n_ready = poll(fds, n + 1, poll_timeout_ms(w));
-        if (n_ready == 1 && fds[n].revents != 0)
-            shorten_time_limit(w);
-        else if (n_ready > 0)
-            return 0;
-        else if (n_ready == 0)
-            return err_set(e, ERR_IO, "timed out");
-        else if (errno != EINTR)
+        fds[n + 1] = (struct pollfd){.fd = w->task != NULL ? w->task->fd : -1, .events = POLLIN};
+        int n_ready = poll(fds, n + 2, poll_timeout_ms(MIN(w->deadline_ms, task_ms)));
+        if (n_ready < 0 && errno != EINTR)
             return err_set(e, ERR_IO, "%s", strerror(errno));
+        if (n_ready > (fds[n].revents != 0) + (fds[n + 1].revents != 0))
+            return 0;
+        if (clock_mono_ms() >= w->deadline_ms)
+            return err_set(e, ERR_IO, "timed out");
+        if (fds[n].revents != 0)
+            shorten_time_limit(w);
     }
 }
 
@@ -100,7 +103,7 @@ static ssize_t transfer(struct client *c, enum transfer what, void *data, size_t
         if (n != 0)
             break;
         bool wants_write = c->tls != NULL ? tls_wants_write(c->tls) : what == TRANSFER_WRITE;
-        struct pollfd fds[2] = {{.fd = c->fd, .events = wants_write ? POLLOUT : POLLIN}};
+        struct pollfd fds[3] = {{.fd = c->fd, .events = wants_write ? POLLOUT : POLLIN}};
         n = wait_for(&c->wait, fds, 1, e);
     }
     signal(SIGPIPE, on_pipe);
@@ -230,7 +233,7 @@ static int attempt_continue(struct attempt *a, struct tls *tls, struct err *e)
 int client_connect(const char *host, const char *port, uint32_t timeout_ms, struct err *e)
 {
     struct client_wait w = {.deadline_ms = clock_mono_ms() + timeout_ms, .interrupt_fd = -1};
-    struct pollfd fds[2] = {{.fd = -1}};
+    struct pollfd fds[3] = {{.fd = -1}};
     struct attempt a = {.socket = fds};
     int rc = attempt_start_tcp(&a, host, port, e);
     while (rc == ERR_MORE) {
@@ -475,7 +478,7 @@ static int open_any(struct client *c, struct tls *tls, struct err *e)
 {
     struct race r = {.n = client_server_count(c), .tls = tls};
     r.attempts = xcalloc(r.n, sizeof(*r.attempts));
-    r.sockets = xcalloc(r.n + 1, sizeof(*r.sockets));
+    r.sockets = xcalloc(r.n + 2, sizeof(*r.sockets));
     for (size_t i = 0; i < r.n; i++) {
         r.sockets[i].fd = -1;
         r.attempts[i].socket = &r.sockets[i];

@@ -17,25 +17,35 @@
 #define CLIENT_INTERRUPT_MS   250   /* grace period after an interrupt; enough for a healthy server to reply */
 #define CLIENT_FEATURES_MS    10000 /* how long the feature level from HELLO counts as current */
 
+/* Work that must continue while a request waits. */
+struct client_task {
+    /* Is called when a wait begins, when `fd` is readable, and at the monotonic time in ms that it last returned. */
+    uint64_t (*run)(void *arg);
+    void *arg;
+    int fd; /* -1 if unused */
+};
+
 struct client_options {
     /* Comma-separated addresses of one or more cluster nodes: host:port, [v6]:port, host, unix:/path or /path.
      * Borrowed. */
     const char *server;
-    const char *password_file; /* borrowed; NULL disables authentication */
-    const char *tls_ca;        /* borrowed; implies has_tls; read again for each connection */
-    bool has_tls;              /* does not apply to Unix sockets */
-    uint32_t timeout_ms;       /* timeout for connecting to a server, and for each reply */
-    int interrupt_fd;          /* once readable, limits waits to CLIENT_INTERRUPT_MS; -1 if unused */
+    const char *password_file;      /* borrowed; NULL disables authentication */
+    const char *tls_ca;             /* borrowed; implies has_tls; read again for each connection */
+    bool has_tls;                   /* does not apply to Unix sockets */
+    uint32_t timeout_ms;            /* timeout for connecting to a server, and for each reply */
+    int interrupt_fd;               /* once readable, limits waits to CLIENT_INTERRUPT_MS; -1 if unused */
+    const struct client_task *task; /* borrowed, or NULL */
     /* Additions to error messages; borrowed, or NULL. */
     const char *server_file; /* the file that lists `server`, for a failed connection */
     const char *tls_note;    /* for a failed TLS handshake */
     const char *token_note;  /* why no token is sent, for the replies NOAUTH and NOPERM */
 };
 
-/* The time limit of a request. An interrupt updates both fields during the wait. */
+/* The time limit of a request. An interrupt updates the first two fields during the wait. */
 struct client_wait {
     uint64_t deadline_ms; /* on the monotonic clock, or UINT64_MAX for no timeout */
     int interrupt_fd;     /* -1 if unused or already triggered */
+    const struct client_task *task;
 };
 
 struct client {

@@ -42,6 +42,7 @@ struct export_watcher {
     struct info_counters counters; /* values from the last INFO reply */
     struct backoff backoff;
     struct rule_loader loader; /* used only with --load */
+    struct client_task upkeep; /* runs the loader during every wait */
     int signal_fd, stop_signal;
     uint64_t poll_ms;    /* when INFO is sent next or, with is_polling, when the server counts as silent */
     bool is_polling;     /* the reply to INFO is outstanding */
@@ -143,16 +144,16 @@ static bool wait_for(struct export_watcher *watcher, int fd, uint64_t until_ms)
 {
     while (!watcher->is_stopping) {
         uint64_t wake_ms = until_ms;
-        if (watcher->x->is_loaded) {
-            loader_tick(&watcher->loader);
-            wake_ms = clock_earlier(wake_ms, watcher->loader.tick_ms);
-        }
+        if (watcher->x->is_loaded)
+            wake_ms = clock_earlier(wake_ms, loader_tick(&watcher->loader));
         uint64_t now_ms = clock_mono_ms();
         int timeout_ms = 0;
         if (wake_ms > now_ms)
             timeout_ms = (int)MIN(wake_ms - now_ms, INT32_MAX);
-        struct pollfd fds[] = {{.fd = fd, .events = POLLIN}, {.fd = watcher->signal_fd, .events = POLLIN}};
-        (void)poll(fds, 2, timeout_ms); /* After an error, no descriptor is ready. */
+        struct pollfd fds[] = {{.fd = fd, .events = POLLIN},
+                               {.fd = watcher->signal_fd, .events = POLLIN},
+                               {.fd = watcher->upkeep.fd, .events = POLLIN}};
+        (void)poll(fds, 3, timeout_ms); /* After an error, no descriptor is ready. */
         if (fds[1].revents != 0)
             handle_signal(watcher);
         else if (fds[0].revents != 0)
@@ -313,13 +314,16 @@ static int follow(struct export_watcher *watcher, struct err *e)
 int export_follow(struct export *x)
 {
     struct export_watcher watcher = {
-        .x = x, .backoff = backoff_new(), .loader = {.table = x->virtuals, .path = x->path}};
+        .x = x, .backoff = backoff_new(), .loader = {.table = x->virtuals, .path = x->path}, .upkeep = {.fd = -1}};
     struct err previous = {.code = 0};
     watcher.signal_fd = signals_block();
     x->cli->client.interrupt_fd = watcher.signal_fd;
     if (x->is_loaded) {
         if (loader_start(&watcher.loader, &previous) != 0)
             return cli_fail(CLI_REFUSED, "%s", previous.text);
+        watcher.upkeep =
+            (struct client_task){.run = loader_tick, .arg = &watcher.loader, .fd = watcher.loader.changes_fd};
+        x->cli->client.task = &watcher.upkeep;
         sd_notify_send("READY=1");
     }
     client_init(&watcher.watch, &x->cli->client);
@@ -341,6 +345,7 @@ int export_follow(struct export *x)
         previous = e;
         (void)wait_for(&watcher, -1, clock_mono_ms() + backoff_next_ms(&watcher.backoff));
     }
+    x->cli->client.task = NULL;
     if (x->is_loaded)
         loader_stop(&watcher.loader, watcher.stop_signal == SIGINT);
     return CLI_OK;

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/io/clock.h"
 #include "base/io/file.h"
@@ -18,6 +19,12 @@ static void report(bool *has_failed, int rc, const struct err *e, const char *im
     if (rc != 0 && !*has_failed)
         cli_fail(CLI_REFUSED, "%s; %s", e->text, impact);
     *has_failed = rc != 0;
+}
+
+static void report_conntrack(struct rule_loader *l, int rc, const struct err *e)
+{
+    if (rc != 0)
+        report(&l->has_conntrack_failed, rc, e, "connections to a dead host wait for their timeout");
 }
 
 /* Loads the whole table if that is needed, and otherwise the chains that have changed, if any. */
@@ -38,8 +45,10 @@ static int load(struct rule_loader *l, struct err *e)
         l->is_unsaved = true;
     }
     buf_fini(&rules);
-    if (rc == 0 && t->needs_full_load)
+    if (rc == 0 && t->needs_full_load) {
         l->handle = netfilter_table_handle();
+        report_conntrack(l, netfilter_move_untranslated(t, e), e);
+    }
     t->needs_full_load = rc != 0;
     return rc;
 }
@@ -59,9 +68,7 @@ void loader_apply(struct rule_loader *l)
         l->retry_ms = clock_mono_ms() + RETRY_MS;
         return;
     }
-    rc = netfilter_move_pending(t, &l->probes, &e);
-    if (rc != 0)
-        report(&l->has_conntrack_failed, rc, &e, "connections to a dead host wait for their timeout");
+    report_conntrack(l, netfilter_move_pending(t, &l->probes, &e), &e);
     for (size_t i = 0; i < t->n; i++) {
         t->entries[i].is_changed = false;
         t->entries[i].has_lost_target = false;
@@ -92,6 +99,7 @@ int loader_start(struct rule_loader *l, struct err *e)
     }
     buf_fini(&saved);
     virtual_inspect_host(l->table);
+    l->changes_fd = netfilter_subscribe();
     l->handle = netfilter_table_handle();
     l->is_inherited = l->handle != 0;
     l->table->needs_full_load = !l->is_inherited;
@@ -100,12 +108,16 @@ int loader_start(struct rule_loader *l, struct err *e)
     return load(l, e);
 }
 
-void loader_tick(struct rule_loader *l)
+uint64_t loader_tick(void *loader)
 {
-    if (clock_mono_ms() < l->tick_ms)
-        return;
+    struct rule_loader *l = loader;
+    /* Only a missing table is urgent. Two processes would otherwise replace each other's table without a pause. */
+    bool is_missing = netfilter_has_changed(l->changes_fd) && netfilter_table_handle() == 0;
+    if (!is_missing && clock_mono_ms() < l->tick_ms)
+        return l->tick_ms;
     virtual_inspect_host(l->table);
-    bool is_replaced = netfilter_table_handle() != l->handle;
+    uint64_t handle = netfilter_table_handle();
+    bool is_replaced = handle == 0 || handle != l->handle;
     if (is_replaced && !l->has_load_failed)
         cli_fail(CLI_OK, "the table inet " NFTABLES_TABLE " was deleted or replaced; loading it again");
     l->table->needs_full_load |= is_replaced;
@@ -115,6 +127,7 @@ void loader_tick(struct rule_loader *l)
     if (l->is_unsaved && clock_mono_ms() >= l->save_ms)
         save(l);
     l->tick_ms = clock_mono_ms() + TICK_MS;
+    return l->tick_ms;
 }
 
 void loader_stop(struct rule_loader *l, bool removes_rules)
@@ -127,4 +140,5 @@ void loader_stop(struct rule_loader *l, bool removes_rules)
     if (removes_rules && netfilter_load(&rules, &e) != 0)
         cli_fail(CLI_REFUSED, "%s; the rules remain", e.text);
     buf_fini(&rules);
+    close(l->changes_fd);
 }

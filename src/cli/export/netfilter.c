@@ -88,6 +88,7 @@ int netfilter_load(const struct buf *rules, struct err *e)
 
 /* From the kernel's headers, which a build with musl may lack. */
 enum { NETLINK_NETFILTER = 12, REQUEST = 1, NEW_TABLE = 10 << 8, GET_TABLE, FAMILY_INET = 1, NAME = 1, HANDLE = 4 };
+enum { NFTABLES_GROUP = 1 << 6 };
 
 struct table_attribute {
     uint16_t len, type;
@@ -127,6 +128,28 @@ uint64_t netfilter_table_handle(void)
             break;
     }
     return 0;
+}
+
+int netfilter_subscribe(void)
+{
+    const struct { /* struct sockaddr_nl */
+        uint16_t family, padding;
+        uint32_t port, groups;
+    } address = {.family = AF_NETLINK, .groups = NFTABLES_GROUP};
+    int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_NONBLOCK | SOCK_CLOEXEC, NETLINK_NETFILTER);
+    if (fd < 0 || bind(fd, (const void *)&address, sizeof(address)) == 0)
+        return fd;
+    close(fd);
+    return -1;
+}
+
+bool netfilter_has_changed(int fd)
+{
+    bool has_changed = false;
+    char start;
+    while (recv(fd, &start, sizeof(start), 0) > 0 || errno == ENOBUFS)
+        has_changed = true;
+    return has_changed;
 }
 
 /* ── probes ── */
@@ -213,7 +236,7 @@ static bool parse_endpoint(const char **rest, const char *key, const char *port_
 }
 
 /* Parses a line such as "tcp 6 9 SYN_SENT src=A dst=VIRTUAL sport=1 dport=80 src=TARGET dst=A sport=8080 dport=1".
- * Returns true if that is a connection to a former target of an entry with has_lost_target. */
+ * Returns true if that is a connection to a virtual address that leads to none of its targets. */
 static bool parse_connection(const struct virtual_table *t, const char *line, struct former_target *f)
 {
     *f = (struct former_target){.has_pending = strstr(line, " SYN_SENT ") != NULL,
@@ -223,7 +246,9 @@ static bool parse_connection(const struct virtual_table *t, const char *line, st
     if (!parse_endpoint(&line, " dst=", " dport=", &f->virtual) || !parse_endpoint(&line, " src=", " sport=", &f->at))
         return false;
     const struct virtual_entry *v = virtual_find(t, &f->virtual);
-    return v != NULL && v->has_lost_target && !virtual_has_target(v, &f->at);
+    if (v == NULL || v->is_omitted)
+        return false;
+    return ip_endpoint_is_equal(&f->at, &v->at) || (v->has_lost_target && !virtual_has_target(v, &f->at));
 }
 
 /* Adds a connection to a buffer of struct former_target, which has each pair of addresses once. */
@@ -250,9 +275,11 @@ static void start_probe(struct netfilter_probes *probes, struct former_target f)
         probes->items[probes->n++] = f;
 }
 
-static int move_in_family(const struct virtual_table *t, bool is_v6, struct netfilter_probes *probes, struct err *e)
+/* Examines the connections of a family that the option `filter` of conntrack selects. `probes` may be NULL. */
+static int move_connections(const struct virtual_table *t, const char *family, const char *filter,
+                            struct netfilter_probes *probes, struct err *e)
 {
-    const char *const argv[] = {"conntrack", "-L", "-f", is_v6 ? "ipv6" : "ipv4", "-p", "tcp", "--dst-nat", NULL};
+    const char *const argv[] = {"conntrack", "-L", "-f", family, "-p", "tcp", filter, NULL};
     struct buf none = {0}, listing = {0}, found = {0};
     int rc = run_program(argv, &none, &listing, e);
     for (char *rest = (char *)listing.data; rc == 0 && rest != NULL;) {
@@ -264,7 +291,7 @@ static int move_in_family(const struct virtual_table *t, bool is_v6, struct netf
     for (size_t i = 0; i < found.len / sizeof(*all); i++) {
         if (all[i].has_pending)
             forget(&all[i], "SYN_SENT");
-        if (all[i].has_established)
+        if (all[i].has_established && probes != NULL)
             start_probe(probes, all[i]);
     }
     buf_fini(&listing);
@@ -279,9 +306,17 @@ int netfilter_move_pending(const struct virtual_table *t, struct netfilter_probe
         has_v4 |= v->has_lost_target && !v->at.is_v6;
         has_v6 |= v->has_lost_target && v->at.is_v6;
     }
-    int rc = has_v4 ? move_in_family(t, false, probes, e) : 0;
+    int rc = has_v4 ? move_connections(t, "ipv4", "--dst-nat", probes, e) : 0;
     if (rc == 0 && has_v6)
-        rc = move_in_family(t, true, probes, e);
+        rc = move_connections(t, "ipv6", "--dst-nat", probes, e);
+    return rc;
+}
+
+int netfilter_move_untranslated(const struct virtual_table *t, struct err *e)
+{
+    int rc = move_connections(t, "ipv4", "--state=SYN_SENT", NULL, e);
+    if (rc == 0)
+        rc = move_connections(t, "ipv6", "--state=SYN_SENT", NULL, e);
     return rc;
 }
 

@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import threading
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 
@@ -357,6 +358,49 @@ def test_the_rules_return_after_a_flush_or_an_old_copy(site, saves_rules):
         assert site.request() == ask(connection) == backend
 
 
+def test_busy_connections_survive_a_flush(site):
+    """The instance repeats its last reply after 200 ms, and a host without NAT would answer that with a reset. A reply
+    that is in transit during the flush is still fatal, so only most must survive."""
+    backend = site.backend(site.a, 8001)
+    site.start(backend)
+    n_survivors = 0
+    for _ in range(7):
+        with site.connect() as connection, ThreadPoolExecutor() as pool, contextlib.suppress(ConnectionResetError):
+            for _ in range(20):  # The kernel then delays its acknowledgements.
+                ask(connection)
+            flush = pool.submit(site.rules.nft, "flush ruleset")
+            while not wait([flush], 0.02).done:
+                ask(connection)
+            flush.result()
+            n_survivors += ask(connection) == backend
+        site.rules.wait_for(WEB, backend)
+    assert n_survivors >= 4
+
+
+def test_a_connection_that_starts_without_the_rules_is_only_delayed(site):
+    backend = site.backend(site.a, 8001)
+    site.start(backend)
+    site.rules.process.send_signal(signal.SIGSTOP)
+    site.rules.nft(f"flush ruleset\n{FIREWALL}")
+    with site.client, socket.socket() as connection:
+        connection.setblocking(False)
+        connection.connect_ex((WEB, 80))
+        site.rules.process.send_signal(signal.SIGCONT)
+        connection.settimeout(TIMEOUT_S)
+        assert ask(connection) == backend
+
+
+def test_the_rules_return_during_a_request_to_a_silent_server(site):
+    site.rules.path.write_text(f"# virtual.web {WEB}:80 10.0.0.1:80 1\n")
+    site.hosts.cut(site.router.number)
+    site.client.run("ip", "neighbour", "replace", site.router.address, "lladdr", "02:00:00:00:00:01", "dev", "eth0")
+    site.rules.start("--timeout", "10m")
+    for reload in ("flush ruleset", "flush ruleset\nadd table inet rollcall"):
+        site.rules.wait_for(WEB, "10.0.0.1:80")
+        site.rules.nft(reload)
+    site.rules.wait_for(WEB, "10.0.0.1:80")
+
+
 def test_the_rules_outlast_a_restart_and_a_reboot_without_servers_but_not_a_stop(site):
     backend = site.backend(site.a, 8001)
     site.start(backend)
@@ -442,8 +486,8 @@ def test_it_needs_nft_to_start_but_not_conntrack(site):
     assert site.rules.process.wait(TIMEOUT_S) == 1
     (site.rules.programs / "nft.away").rename(site.rules.programs / "nft")
     site.start(site.backend(site.a, 8001))
-    site.call("DEREGISTER", "web", 8001)
     site.rules.wait_log("conntrack failed: the program is not installed")
+    site.call("DEREGISTER", "web", 8001)
     site.rules.wait_for(WEB, site.backend(site.b, 8002))
 
 
