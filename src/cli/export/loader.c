@@ -93,15 +93,16 @@ static void save(struct rule_loader *l)
 int loader_start(struct rule_loader *l, struct err *e)
 {
     struct buf saved = {0};
+    l->changes_fd = netfilter_subscribe();
+    l->handle = netfilter_table_handle();
+    l->is_inherited = l->handle != 0;
     if (file_read(l->path, &saved) == 0) {
-        xbuf_cstr(&saved);
+        const char *text = xbuf_cstr(&saved);
+        l->table->has_hooks = l->is_inherited && strstr(text, " hook ") != NULL;
         virtual_restore(l->table, (char *)saved.data);
     }
     buf_fini(&saved);
     virtual_inspect_host(l->table);
-    l->changes_fd = netfilter_subscribe();
-    l->handle = netfilter_table_handle();
-    l->is_inherited = l->handle != 0;
     l->table->needs_full_load = !l->is_inherited;
     if (l->is_inherited)
         return 0;

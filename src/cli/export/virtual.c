@@ -170,6 +170,7 @@ static void merge(struct virtual_table *t, const struct virtual_entry *next)
         t->entries = xcheck(array_reserve(t->entries, sizeof(*v), t->n, &t->cap, 16));
         v = &t->entries[t->n++];
         *v = (struct virtual_entry){.n_targets = 0};
+        t->has_hooks = true;
     }
     if (strcmp(v->name, next->name) != 0 || v->at.port != next->at.port) {
         CSTR_COPY(v->name, next->name);

@@ -31,7 +31,8 @@ struct virtual_entry {
 struct virtual_table { /* Initially zero. */
     struct virtual_entry *entries;
     size_t n, cap;
-    bool needs_full_load;      /* More than targets has changed. The loader clears it. */
+    bool needs_full_load; /* More than targets has changed. The loader clears it. */
+    bool has_hooks; /* It has had an entry. Connections that outlast their address still need the hooks for NAT. */
     uint64_t read_all_ms;      /* When all addresses must be read again, on the monotonic clock. */
     uint64_t hold_ms;          /* When is_held ends. */
     struct ip_endpoint server; /* The address of the server in use. */

@@ -253,6 +253,20 @@ def test_an_established_connection_survives_a_drain_but_is_reset_if_its_host_is_
         assert ask(connections[drained]) == drained
 
 
+def test_an_established_connection_outlasts_the_last_virtual_address(site):
+    backend = site.backend(site.a, 8001)
+    site.start(backend)
+    with site.connect() as connection:
+        site.configure("")
+        wait_until(lambda: site.rules.targets(WEB) is None, what="the address loses its rules")
+        assert ask(connection) == backend
+        site.rules.stop()
+        table = site.rules.run("nft", "--handle", "list", "ruleset")
+        site.rules.start()
+        wait_until(lambda: site.rules.run("nft", "--handle", "list", "ruleset") != table, what="a new table")
+        assert ask(connection) == backend
+
+
 # ── routes, containers and firewalls ──
 
 def test_an_instance_behind_a_second_interface_needs_no_route_to_the_first(site):
