@@ -254,6 +254,20 @@ static int check_features(const struct server *s, const struct ini_file *shared,
     return 0;
 }
 
+/* Returns an error if a virtual address is that of one of the `n` listeners, which is certainly a mistake. */
+static int check_listeners(const struct config *c, const struct config_listen *all, size_t n, struct err *e)
+{
+    for (const struct config_listen *l = all; l < all + n; l++) {
+        const struct ip_endpoint at = ip_endpoint_of(l->is_v6, l->address, l->port);
+        for (const struct config_service *s = c->services; s < c->services + c->n_services; s++)
+            for (const struct config_virtual *v = s->virtuals; v < s->virtuals + s->n_virtuals; v++)
+                if (!l->is_unix && ip_endpoint_compare(&v->at, &at) == 0)
+                    return err_set(e, ERR_BADARG, "%s needs an address that no host has, but the server listens on %s",
+                                   v->name, l->text);
+    }
+    return 0;
+}
+
 /* Loads this node's files with the proposed settings, as a reload would, and discards the result. */
 static int try_load(const struct server *s, const struct proposal *p, const struct shared_request *q, struct err *e)
 {
@@ -266,6 +280,10 @@ static int try_load(const struct server *s, const struct proposal *p, const stru
     rc = modules_check(&s->modules, &next->files, e);
     if (rc == 0)
         rc = check_anonymous(s->inputs->config, next->config, q, e);
+    if (rc == 0)
+        rc = check_listeners(next->config, next->config->dns.listen, next->config->dns.n_listen, e);
+    if (rc == 0)
+        rc = check_listeners(next->config, next->config->registry.listen, next->config->registry.n_listen, e);
     inputs_free(next);
     return rc;
 }

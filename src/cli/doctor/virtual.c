@@ -14,13 +14,35 @@ static bool is_requested(const struct doctor *d, const char *name)
     return label_equal(start, name) && d->service[strlen(name)] == '.';
 }
 
-/* Tries one item of the reply to VIRTUAL. Returns false after reporting a problem with the state `state`. */
-static bool check_address(struct doctor *d, const struct reply *item, enum doctor_state state)
+/* Returns true if the export would omit the address on this host. */
+static bool is_real_host(const struct doctor *d, const struct ip_endpoint *at)
+{
+    struct virtual_table host = {.n = 0};
+    struct address server;
+    if (address_parse(d->server, &server, NULL) == 0)
+        host.server = ip_endpoint_of(server.has_v6, server.has_v6 ? server.v6 : server.v4, 0);
+    virtual_inspect_host(&host);
+    bool is_real = virtual_is_real_host(&host, at);
+    virtual_table_fini(&host);
+    return is_real;
+}
+
+/* Tries one item of the reply to VIRTUAL. Returns false after reporting a problem. */
+static bool check_address(struct doctor *d, const struct reply *item, bool is_one_name)
 {
     const char *name = reply_field_text(item, "name", ""), *text = reply_field_text(item, "address", "");
+    enum doctor_state state = is_one_name ? DOCTOR_ERROR : DOCTOR_WARNING;
     char address[IP_ADDRESS_TEXT_MAX];
     struct ip_endpoint at;
-    int rc = ip_endpoint_parse(text, &at) ? netfilter_check_rules(&at) : 0;
+    if (!ip_endpoint_parse(text, &at))
+        return true;
+    if (is_real_host(d, &at)) {
+        buf_puts(&d->advice, "Choose an address that no host has, for example in 198.18.0.0/15.\n");
+        doctor_report(d, state, "%s (%s) gets no rules, because it " VIRTUAL_REAL_HOST, name, text);
+        return false;
+    }
+    int rc = netfilter_check_rules(&at);
+    bool is_empty = reply_field_list(item, "targets")->n == 0;
     if (rc == ERR_IO) {
         buf_printf(&d->advice,
                    "# Any route will do, because the rules replace the address:\nip route add %s dev INTERFACE\n",
@@ -30,8 +52,15 @@ static bool check_address(struct doctor *d, const struct reply *item, enum docto
         buf_puts(&d->advice, "apt-get install nftables conntrack\nsystemctl enable --now rollcall-virtual\n"
                              "# If it runs already: journalctl -u rollcall-virtual\n");
         doctor_report(d, state, "this host has no rules for %s (%s), so connections to it fail", name, text);
+    } else if (is_empty && reply_field_number(item, "unusable", 0) > 0) {
+        doctor_report(d, DOCTOR_WARNING, "%s (%s) refuses connections: it has only instances " VIRTUAL_UNUSABLE, name,
+                      text, at.is_v6 ? 6 : 4);
+    } else if (is_empty && is_one_name) {
+        doctor_report(d, DOCTOR_WARNING, "%s (%s) refuses connections: no instance is served", name, text);
+    } else {
+        return true;
     }
-    return rc == 0;
+    return false;
 }
 
 void doctor_virtual(struct doctor *d)
@@ -48,7 +77,7 @@ void doctor_virtual(struct doctor *d)
     for (size_t i = 0; is_ok && i < r.n; i++) {
         if (is_one_name && !is_requested(d, reply_field_text(&r.items[i], "name", "")))
             continue;
-        is_ok = check_address(d, &r.items[i], is_one_name ? DOCTOR_ERROR : DOCTOR_WARNING);
+        is_ok = check_address(d, &r.items[i], is_one_name);
         n_checked++;
     }
     if (is_ok && n_checked > 0)

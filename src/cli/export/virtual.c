@@ -89,15 +89,19 @@ bool virtual_is_own_address(const struct virtual_table *t, const struct ip_endpo
     return is_in_networks(t, at, true);
 }
 
+bool virtual_is_real_host(const struct virtual_table *t, const struct ip_endpoint *at)
+{
+    return is_in_networks(t, at, false) || ip_endpoint_compare(at, &t->server) == 0;
+}
+
 /* Rules for a mistyped address would cut this host off from a neighbour, or from the server that could correct them. */
 static void omit_real_hosts(struct virtual_table *t)
 {
     for (struct virtual_entry *v = t->entries; v < t->entries + t->n; v++) {
         char address[IP_ADDRESS_TEXT_MAX];
-        bool is_real = is_in_networks(t, &v->at, false) || ip_endpoint_compare(&v->at, &t->server) == 0;
+        bool is_real = virtual_is_real_host(t, &v->at);
         if (is_real && !v->is_omitted)
-            cli_fail(CLI_OK, "%s: omitted %s, which is in a network of this host or is the server's address", v->name,
-                     ip_endpoint_address(&v->at, address));
+            cli_fail(CLI_OK, "%s: omitted %s, which " VIRTUAL_REAL_HOST, v->name, ip_endpoint_address(&v->at, address));
         t->needs_full_load |= is_real != v->is_omitted;
         v->is_omitted = is_real;
     }
@@ -179,10 +183,7 @@ static void merge(struct virtual_table *t, const struct virtual_entry *next)
         t->needs_full_load = true;
     }
     if (next->has_unusable && !v->has_unusable)
-        cli_fail(CLI_OK,
-                 "%s: omitted instances without a port, or without an IPv%d address other than a loopback, "
-                 "link-local, metadata or virtual one",
-                 v->name, v->at.is_v6 ? 6 : 4);
+        cli_fail(CLI_OK, "%s: omitted instances " VIRTUAL_UNUSABLE, v->name, v->at.is_v6 ? 6 : 4);
     v->has_unusable = next->has_unusable;
     v->is_stale = false;
     if (next->n_targets == 0 && is_held(t, v))

@@ -10,6 +10,11 @@
 #define VIRTUAL_NAME_MAX 160
 #define NFTABLES_TABLE   "rollcall" /* in the family inet */
 
+/* Parts of the messages of both the export and doctor. The second is a format for the IP version. */
+#define VIRTUAL_REAL_HOST "is in a network of this host or is the server's address"
+#define VIRTUAL_UNUSABLE                                                                                               \
+    "without a port, or without an IPv%d address other than a loopback, link-local, metadata or virtual one"
+
 struct rule_target {
     struct ip_endpoint at;
     uint64_t weight;
@@ -53,6 +58,8 @@ int virtual_read(struct virtual_table *t, struct client *c, struct err *e) MUST_
 void virtual_restore(struct virtual_table *t, char *text);
 /* Reads this host's addresses again, and updates is_omitted and needs_full_load. */
 void virtual_inspect_host(struct virtual_table *t);
+/* Returns true for an address in one of this host's networks and for the server's, which get no rules. */
+bool virtual_is_real_host(const struct virtual_table *t, const struct ip_endpoint *at);
 bool virtual_is_own_address(const struct virtual_table *t, const struct ip_endpoint *at);
 /* Returns the entry with this IP address, or NULL. */
 struct virtual_entry *virtual_find(const struct virtual_table *t, const struct ip_endpoint *at);

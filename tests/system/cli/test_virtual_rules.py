@@ -524,6 +524,7 @@ def findings(site, *args):
 
 def test_doctor_says_when_a_host_lacks_the_rules_or_a_route(site):
     site.backend(site.a, 8001)
+    site.backend(site.a, 8002, address=site.a.address6)
     site.router.run("ip", "route", "add", "unreachable", "default")
     site.router.run("sysctl", "net.ipv4.ip_forward=1")
     (status, message), = findings(site)
@@ -535,3 +536,37 @@ def test_doctor_says_when_a_host_lacks_the_rules_or_a_route(site):
     site.client.run("ip", "route", "delete", "default")
     (status, message), = findings(site, "virtual.web")
     assert status == "error" and "has no route" in message
+
+
+def test_doctor_says_why_an_address_has_no_targets(site):
+    site.start()
+    (status, message), = findings(site, "virtual.web")
+    assert status == "warning" and "no instance is served" in message
+    assert [status for status, _ in findings(site)] == ["ok"]
+    site.call("REGISTER", "web", "127.0.0.1", 8001, "ID", "local")
+    (status, message), = findings(site, "virtual.web")
+    assert status == "warning" and f"({WEB}:80)" in message and "loopback" in message
+    site.backend(site.a, 8002)
+    for args in ((), ("virtual.web",)):
+        (status, message), = findings(site, *args)
+        assert status == "warning" and f"([{WEB6}]:80)" in message and "IPv6 address" in message
+
+
+@pytest.mark.parametrize("is_server", [False, True])
+def test_doctor_says_that_the_address_of_a_real_host_gets_no_rules(site, is_server):
+    if is_server:  # which is then outside the host's networks
+        site.client.run("ip", "address", "add", f"{site.client.address}/32", "dev", "eth0")
+        site.client.run("ip", "address", "delete", f"{site.client.address}/24", "dev", "eth0")
+        site.client.run("ip", "route", "replace", "default", "dev", "eth0")
+    site.backend(site.a, 8001)
+    site.configure(f"[service web]\nvirtual = {(site.router if is_server else site.b).address}:80\n")
+    site.server.wait_log("event=reloaded")
+    (status, message), = findings(site, "virtual.web")
+    assert status == "error" and "in a network of this host or is the server's address" in message
+
+
+def test_config_apply_refuses_an_address_on_which_the_server_listens(site, tmp_path):
+    (tmp_path / "shared.conf").write_text(f"[service typo]\nvirtual = {site.router.address}:80\n")
+    done = subprocess.run([site.server.client, "-s", f"unix:{site.server.unix_path}", "config", "apply",
+                           tmp_path / "shared.conf"], capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    assert done.returncode != 0 and f"the server listens on {site.router.address}" in done.stderr
