@@ -622,7 +622,9 @@ static void write_warnings(struct explanation *x, const struct dns_name *name)
         for (const struct instance *i = publish_lookup_next(&at); i != NULL; i = publish_lookup_next(&at))
             port_set_add(&ports, i->spec->port);
         char warning[PORT_SET_TEXT_MAX];
-        if (port_set_warning(&ports, x->match.service->name, warning))
+        size_t n;
+        const struct config_virtual *first = publish_virtuals(x->rq->publisher, x->match.service->name, &n);
+        if (port_set_warning(&ports, x->match.service->name, n > 0 && first->tag[0] == '\0', warning))
             writer_text(x->w, NULL, warning);
     }
     struct publish_lookup rest = x->match;

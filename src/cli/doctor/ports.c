@@ -6,6 +6,20 @@
 
 #include "model/registry/port_set.h"
 
+/* Returns true if the service is known to have a virtual address without a tag. */
+static bool has_virtual(const struct doctor *d, const char *service)
+{
+    struct reply r;
+    char name[2 * DOCTOR_NAME_MAX];
+    if (d->info.len == 0)
+        return false;
+    snprintf(name, sizeof(name), "virtual.%s", service);
+    cli_fetch_optional(d->cli, "VIRTUAL", service, &r);
+    bool is_found = r.n > 0 && label_equal(reply_field_text(&r.items[0], "name", ""), name);
+    reply_fini(&r);
+    return is_found;
+}
+
 void doctor_ports(struct doctor *d)
 {
     const struct dns_query q = {.name = d->service, .type = DNS_SRV, .is_tcp = true};
@@ -23,7 +37,8 @@ void doctor_ports(struct doctor *d)
             port_set_add(&ports, ldns_rdf2native_int16(ldns_rr_rdf(rr, SRV_PORT)));
     }
     dns_response_fini(&r);
-    char service[DOCTOR_NAME_MAX], warning[PORT_SET_TEXT_MAX];
-    if (port_set_warning(&ports, doctor_service_label(d, service), warning))
+    char label[DOCTOR_NAME_MAX], warning[PORT_SET_TEXT_MAX];
+    const char *service = doctor_service_label(d, label);
+    if (ports.n > 1 && port_set_warning(&ports, service, has_virtual(d, service), warning))
         doctor_report(d, DOCTOR_WARNING, "%s: %s", d->service, warning);
 }

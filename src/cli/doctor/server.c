@@ -275,7 +275,7 @@ static void check_port(struct doctor *d)
 static void report_unreachable(struct doctor *d, const struct err *e)
 {
     if (e->code != ERR_IO) {
-        buf_printf(&d->advice, "Use --password-file FILE to authenticate, or --dns ADDRESS to check only DNS.\n");
+        buf_printf(&d->advice, "Use --token-file FILE to authenticate, or --dns ADDRESS to check only DNS.\n");
         doctor_report(d, DOCTOR_ERROR, "%s", e->text);
     } else if (find_by_dns(d, false)) {
         buf_printf(&d->advice,

@@ -15,7 +15,7 @@ void port_set_add(struct port_set *set, uint16_t port)
         set->has_more = true;
 }
 
-bool port_set_warning(const struct port_set *set, const char *service, char out[PORT_SET_TEXT_MAX])
+bool port_set_warning(const struct port_set *set, const char *service, bool has_virtual, char out[PORT_SET_TEXT_MAX])
 {
     if (set->n < 2)
         return false;
@@ -25,10 +25,17 @@ bool port_set_warning(const struct port_set *set, const char *service, char out[
         len += sprintf(list + len, ", %u", set->ports[i]);
     if (set->has_more)
         sprintf(list + len, " and others");
-    snprintf(
+    len = snprintf(
         out, PORT_SET_TEXT_MAX,
         "The instances have different ports (%s), so a program that reads only A or AAAA records reaches some of "
-        "them on the wrong port. Use SRV records, or a proxy configured by `rollcall export --format haproxy %.63s`.",
-        list, service);
+        "them on the wrong port. ",
+        list);
+    if (has_virtual)
+        snprintf(out + len, PORT_SET_TEXT_MAX - (size_t)len, "Use the name virtual.%.63s instead.", service);
+    else
+        snprintf(out + len, PORT_SET_TEXT_MAX - (size_t)len,
+                 "Use SRV records, the option `virtual`, or a proxy configured by "
+                 "`rollcall export --format haproxy %.63s`.",
+                 service);
     return true;
 }

@@ -447,12 +447,13 @@ def test_a_server_that_has_lost_its_registry_or_settings_does_not_empty_the_rule
 
 
 def test_a_scoped_token_follows_its_services_and_doctor_names_the_others(site, tmp_path):
-    for name, text in (("tokens", f"app {TOKEN} write=web\n"), ("token", TOKEN)):
+    for name, text in (("tokens", f"app {TOKEN} write=web\n"), ("token", TOKEN), ("revoked", f"old-{TOKEN}")):
         (tmp_path / name).touch(0o600)
         (tmp_path / name).write_text(text)
     access = f"[access]\ntokens = {tmp_path / 'tokens'}\n"
     site.configure(access + SETTINGS)
     site.server.wait_log("event=reloaded")
+    assert "Use --token-file FILE" in site.rollcall("doctor", "--token-file", tmp_path / "revoked")
     site.rules.start("--token-file", tmp_path / "token")
     site.rules.wait_for(WEB)
     assert site.rules.targets(DB) is None

@@ -78,6 +78,16 @@ def test_duplicate_and_unusable_addresses_are_refused(server):
     assert [virtual["address"] for virtual in virtuals(s)] == ["198.18.0.10:80"]
 
 
+@pytest.mark.parametrize("config, advice", [(ONE, "Use the name virtual.web instead"), ("", "the option `virtual`")],
+                         ids=["with", "without"])
+def test_the_advice_for_different_ports_names_the_virtual_address(server, config, advice):
+    s = server(config=config)
+    for port in (80, 81):
+        s.call("REGISTER", "web", "192.0.2.1", port)
+    for command in ("explain", "doctor"):
+        assert advice in " ".join(s.cli(command, "web", check=False).stdout.split()), command
+
+
 def test_only_served_instances_of_the_lowest_priority_are_targets(server):
     s = server(config=ONE)
     for number, attributes in enumerate([("WEIGHT", 3), (), ("PRIORITY", 1), (), ("CHECK", "ttl 1h")], 1):
