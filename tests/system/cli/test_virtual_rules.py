@@ -372,6 +372,7 @@ def test_the_rules_return_after_a_flush_or_an_old_copy(site, saves_rules):
         assert site.request() == ask(connection) == backend
 
 
+@pytest.mark.soak  # It depends on the speed of the machine.
 def test_busy_connections_survive_a_flush(site):
     """The instance repeats its last reply after 200 ms, and a host without NAT would answer that with a reset. A reply
     that is in transit during the flush is still fatal, so only most must survive."""
