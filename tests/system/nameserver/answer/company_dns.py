@@ -85,7 +85,7 @@ def commented_lines(snippet):
 
 class CompanyDns:
     def __init__(self, directory):
-        self.directory, self.processes, self.cluster = directory, [], None
+        self.directory, self.processes, self.cluster, self.resolver = directory, [], None, None
         self.hosts = Hosts(4)
         self.site = self.hosts[3]
         for address in PRIMARY, SECONDARY, PARENT:
@@ -123,10 +123,10 @@ class CompanyDns:
         directory = self.directory / f"{program}-{address}"
         directory.mkdir(exist_ok=True)
         config = directory / "recursor.conf"
-        if program == "coredns":
-            lines = lines.replace("{\n", f"{{\n bind {address}\n", 1)
         values = {"CONFIG": config, "DIRECTORY": directory, "ADDRESS": address, "TAG": self.key_tag,
                   "DIGEST": self.digest, "OPTIONS": options, "LINES": lines}
+        if program == "coredns":
+            values["LINES"] = lines.replace("{\n", f"{{\n bind {address}\n", 1)
 
         def fill(text):
             return re.sub("|".join(values), lambda m: str(values[m[0]]), text)
@@ -136,6 +136,13 @@ class CompanyDns:
         (directory / "recursor.lua").write_text(fill('clearTA(".")\naddTA(".", "TAG 13 2 DIGEST")\n')
                                                 + commented_lines(lines))
         self.wait_answer(self.start(program, *map(fill, arguments), cwd=directory), address)
+        self.resolver = self.processes[-1], (program, lines, options, address)
+
+    def restart_resolver(self):
+        process, arguments = self.resolver
+        process.terminate()
+        process.wait()
+        self.start_resolver(*arguments)
 
     def wait_answer(self, process, address):
         def answers():

@@ -71,19 +71,25 @@ SETUPS = [("named", "stub"), slow("unbound", "stub"),
 @pytest.mark.parametrize("listen", ["0.0.0.0:53", slow("127.0.0.1:53,ADDRESS:53")])
 @pytest.mark.parametrize("program, method", SETUPS)
 def test_every_lookup_succeeds_without_one_node(company, program, method, listen):
-    """The node stays in the cluster, so the others keep announcing it."""
+    """The node stays in the cluster, so the others keep announcing it. Each node's turn begins with a new resolver,
+    because Unbound would still avoid the previous ones, as if all three had failed."""
     c = company.start_cluster(listen)
     wait_announced(company, NODES)
     connect(company, c[0], program, method)
-    wait_until(lambda: company.lookup(DOMAIN, "NS") == [NS + "."], what="the resolver has the child's NS records")
-    assert company.lookup(NS) == NODES
     tries = 2 if program == "dnsmasq" else 1  # It asks another server only when the client repeats its query.
-    for n in range(32):
-        if n % 8 == 0:
-            company.hosts.heal()
-        if n % 8 == 0 and n > 0:
-            company.hosts.part(n // 8 - 1, company.site.number)
-        assert company.lookup(f"s{n}.{DOMAIN}", tries=tries) == [f"10.9.0.{n + 1}"], n
+
+    def assert_resolved(numbers):
+        for n in numbers:
+            assert company.lookup(f"s{n}.{DOMAIN}", tries=tries) == [f"10.9.0.{n + 1}"], n
+
+    for victim in range(len(NODES)):
+        wait_until(lambda: company.lookup(DOMAIN, "NS") == [NS + "."], what="the resolver has the child's NS records")
+        assert company.lookup(NS) == NODES
+        assert_resolved(range(8))
+        company.hosts.part(victim, company.site.number)
+        assert_resolved(range(8, 32))
+        company.hosts.heal()
+        company.restart_resolver()
 
 
 @pytest.mark.parametrize("program, method", [("named", "forwarding"), slow("named", "stub"), *SETUPS[1:6], *SETUPS[7:]])
