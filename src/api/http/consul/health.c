@@ -6,10 +6,11 @@
 /* ── the instances of a service ── */
 
 /* For ?passing: returns true for a passing instance, even if its host name has no address, as Consul does, and for
- * one that protection mode serves. */
+ * one that is served although the server's probes fail: by protection mode, or because its client is silent. */
 static bool is_passing(const struct instance *i)
 {
-    return i->state == STATE_PASSING || instance_reason(i, (struct served_name){0}) == REASON_PROTECTED;
+    bool is_in_doubt = i->is_silent && i->state == STATE_WARNING;
+    return i->state == STATE_PASSING || is_in_doubt || instance_reason(i, (struct served_name){0}) == REASON_PROTECTED;
 }
 
 /* Applies ?passing, ?tag, ?node-meta and ?near. */

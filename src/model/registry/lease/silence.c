@@ -244,9 +244,11 @@ void silence_update_lease(struct registry *r, struct entry *e, uint64_t now_ms, 
 uint32_t silence_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind,
                              uint32_t usual_ms)
 {
-    if (spec_is_from_consul(i->spec))
-        return kind != FAILURE_REFUSED && is_last_resort(i) ? UINT32_MAX : usual_ms;
     const struct check_state *port = port_probe_of(i);
+    if (spec_is_from_consul(i->spec)) {
+        bool has_closed_port = kind == FAILURE_REFUSED && port != NULL && port->has_succeeded;
+        return !has_closed_port && is_last_resort(i) ? UINT32_MAX : usual_ms; /* A firewall may be the cause. */
+    }
     bool is_port_probe = port != NULL && strcmp(check->text, PORT_PROBE) == 0;
     if (is_port_probe && !port->has_succeeded) /* A firewall may be the cause, so the lease decides as usual. */
         return UINT32_MAX;

@@ -253,6 +253,18 @@ def test_instance_that_restarts_during_an_outage_returns(importer, consul):
             wait_addresses(s, "primary.db", ["127.0.0.2"])
 
 
+def test_ports_that_were_never_open_empty_no_name(importer, consul):
+    """A firewall that rejects the server's probes looks like this."""
+    consul.add("db", "127.0.0.2", 1, Tags=["primary"])
+    consul.add("db", "127.0.0.3", 1)
+    s = importer()
+    wait_addresses(s, "primary.db", ["127.0.0.2"])
+    consul.fail()
+    wait_until(lambda: [row["state"] for row in listed(s, "db")] == ["warning"] * 2, what="the probes fail")
+    stays(lambda: addresses(s, "primary.db") == ["127.0.0.2"] and len(addresses(s, "db")) == 2, 5)
+    assert len(json.loads(http_request(s, "GET", "/v1/health/service/db?passing")[2])) == 2
+
+
 def test_bad_responses_remove_nothing(importer, consul, tmp_path):
     consul.add("web", "10.0.0.1")
     write_secret(tmp_path / "token", TOKEN + "\n")
