@@ -66,8 +66,9 @@ def test_only_the_instances_of_a_dead_host_leave(cluster, start_agent, tmp_path)
         for client in dead:
             client.signal(signal.SIGSTOP)
         wait_until(lambda: is_served("web", 3, 4) and is_served("run", 3), 30, "the dead host has left")
-        stays(lambda: is_served("web", 3, 4) and is_served("run", 3) and is_served("db", 2, 3), 2)
-        assert [len(served(node, "pair")) for node in c.nodes] == [1, 1, 1]
+        # The last instances of a name stay until their leases end, which is less than 3 s later.
+        assert is_served("db", 2, 3) and [len(served(node, "pair")) for node in c.nodes] == [1, 1, 1]
+        stays(lambda: is_served("web", 3, 4) and is_served("run", 3), 2)
 
         live[0].signal(signal.SIGSTOP)
         wait_until(lambda: is_served("web", 2, 3, 4) and is_served("run", 2, 3), 30, "silence no longer counts")
