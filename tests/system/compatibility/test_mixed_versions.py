@@ -16,7 +16,7 @@ from cli_process import CliProcess
 from http_client import register
 from listing import instance, listed, pairs
 from ports import free_port
-from waiting import stays, wait_until
+from waiting import lasts, wait_until
 
 pytestmark = pytest.mark.seconds(120)
 
@@ -216,8 +216,8 @@ def test_a_virtual_address_is_refused_until_no_old_node_is_left(mixed):
     assert done.returncode == 1 and "must first be upgraded" in done.stderr
     new.cli("config", "apply", new.write("shared.conf", "[service web]\nttl = 2s\n"))
     mixed["old"].wait_log("event=shared_settings_loaded")
-    wait_until(lambda: "[service web]" not in str(new.call("NODES")), what="the nodes agree on the section")
-    stays(lambda: "[service web]" not in str(new.call("NODES")), 3)
+    # The nodes announce their new settings one after the other, so they may differ for a moment.
+    wait_until(lambda: lasts(lambda: "[service web]" not in str(new.call("NODES")), 3), what="the nodes agree")
 
 
 def test_the_feature_level_rises_with_the_upgrade_of_the_last_old_node(cluster, server, programs):
