@@ -13,7 +13,8 @@ static void set_names(struct config_virtual *v, const char *service, const char 
 {
     label_fold(service, v->service);
     label_fold(tag, v->tag);
-    snprintf(v->name, sizeof(v->name), "virtual.%s%s%s", tag, tag[0] != '\0' ? "." : "", service);
+    const char *dot = tag[0] != '\0' ? "." : "";
+    snprintf(v->name, sizeof(v->name), "virtual.%.*s%s%.*s", DNS_LABEL_MAX, tag, dot, SERVICE_NAME_MAX, service);
     for (char *at = v->name; *at != '\0'; at++)
         *at = ascii_to_lower(*at);
 }
