@@ -634,9 +634,12 @@ def test_idle_containers_are_not_polled(host):
     containers = [host.engine.run(f"web{i}", WEB, health=health) for i, health in enumerate([None, "healthy"] * 10)]
     starting, unlabeled = host.engine.run("starting", WEB, health="starting"), host.engine.run("unlabeled", {})
     host.engine.history.clear()
+    containers[0].unlock.clear()  # Its first inspection outlasts a listing.
     host.start_agent()
-    host.wait_served(*containers)
+    host.wait_served(*containers[1:])
     host.wait_listings(3 if host.engine.is_podman else 2)
+    containers[0].unlock.set()
+    host.wait_served(*containers)
     host.catch_up()
     assert {c.n_inspections for c in (*containers, starting, unlabeled)} == {1}
 

@@ -149,7 +149,9 @@ static void on_summary(void *arg, struct engine_link *engine, const json_t *summ
     if (c == NULL)
         return;
     uint64_t hash = api_summary_hash(summary);
-    if (hash != c->summary_hash || api_summary_contradicts(summary, &c->state))
+    /* An inspection that is under way will replace the state, and a second one would add to a slow engine's load. */
+    bool is_contradicted = !c->is_inspecting && api_summary_contradicts(summary, &c->state);
+    if (hash != c->summary_hash || is_contradicted)
         container_request_inspection(c);
     c->summary_hash = hash;
     c->listed = engine->n_listings;
