@@ -1,6 +1,8 @@
 /* Accepts only the canonical reverse name of an address. Leading zeros and partial addresses are rejected. */
 #include "dns/reverse.h"
 
+#include <stdio.h>
+
 /* The NUL is the root label. */
 static const uint8_t v4_suffix[] = "\7in-addr\4arpa";
 static const uint8_t v6_suffix[] = "\3ip6\4arpa";
@@ -74,4 +76,16 @@ size_t reverse_parse(const uint8_t *name, size_t len, uint8_t address[REVERSE_AD
     if (len == digits_len + sizeof(v6_suffix) && memcmp(name + digits_len, v6_suffix, sizeof(v6_suffix)) == 0)
         return parse_v6(name, address);
     return parse_v4(name, len, address);
+}
+
+char *reverse_format(const uint8_t *address, size_t len, char out[REVERSE_TEXT_MAX])
+{
+    char *end = out;
+    for (size_t i = len; i-- > 0;)
+        if (len == 4)
+            end += sprintf(end, "%u.", address[i]);
+        else
+            end += sprintf(end, "%x.%x.", address[i] & 15, address[i] >> 4);
+    strcpy(end, len == 4 ? "in-addr.arpa" : "ip6.arpa");
+    return out;
 }

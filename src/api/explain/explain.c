@@ -13,6 +13,7 @@
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/nearest.h"
+#include "dns/reverse.h"
 #include "model/registry/cluster/host.h"
 #include "model/registry/port_set.h"
 #include "nameserver/publish/virtual.h"
@@ -589,8 +590,8 @@ static bool warn_of_collision(struct explanation *x, const struct instance *i)
     if (host == NULL || !i->spec->has_v4)
         return false;
     const uint8_t *v4 = i->spec->v4;
-    char reverse[sizeof("255.255.255.255.in-addr.arpa")];
-    snprintf(reverse, sizeof(reverse), "%u.%u.%u.%u.in-addr.arpa", v4[3], v4[2], v4[1], v4[0]);
+    char reverse[REVERSE_TEXT_MAX];
+    reverse_format(v4, sizeof(i->spec->v4), reverse);
     struct dns_name name;
     struct publish_lookup found;
     if (dns_name_parse(reverse, &name, NULL) != 0 || publish_lookup(x->rq->publisher, &name, &found) != 0)

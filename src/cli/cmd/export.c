@@ -238,7 +238,8 @@ static int check_options(struct export *x, unsigned seen)
     bool is_selective = x->n_names > 0 || (seen & (1U << KEY_ALL | 1U << KEY_TAG | 1U << KEY_MINIMUM)) != 0;
     if (x->format == &format_nftables && is_selective)
         return cli_usage(x->cli, "services, --all, --tag and --min-instances cannot be used with --format nftables");
-    if (x->is_loaded && (x->format != &format_nftables || !x->is_watch || x->command != NULL))
+    bool can_load = x->format == &format_nftables && x->is_watch && x->command == NULL;
+    if (x->is_loaded && !can_load)
         return cli_usage(x->cli, "--load requires --format nftables and --watch, and takes no command");
     if (x->is_watch && x->path == NULL)
         return cli_usage(x->cli, "--watch requires --output FILE");

@@ -25,6 +25,7 @@
 #include "base/xalloc.h"
 #include "cli/export/format.h"
 #include "dns/name.h"
+#include "dns/reverse.h"
 #include "dns/srv_weights.h"
 
 #define DEFAULT_NS    "localhost" /* a placeholder that needs no glue record */
@@ -365,13 +366,10 @@ static void write_named(struct format_run *f, const struct catalog_service *s, c
 /* Writes the PTR record of an address of 4 or 16 bytes, if its name is in the zone. */
 static void write_ptr(struct format_run *f, const char *target, const uint8_t *address, size_t len)
 {
-    char name[FORMAT_TEXT_MAX], domain[FORMAT_TEXT_MAX];
-    char *end = name;
-    for (size_t i = len; i-- > 0;)
-        end += len == 4 ? sprintf(end, "%u.", address[i]) : sprintf(end, "%x.%x.", address[i] & 15, address[i] >> 4);
-    end = stpcpy(end, len == 4 ? "in-addr.arpa" : "ip6.arpa");
+    char name[REVERSE_TEXT_MAX], domain[FORMAT_TEXT_MAX];
+    reverse_format(address, len, name);
     format_lower(f->options->domain, domain);
-    int owner_len = (int)(end - name) - (int)strlen(domain) - 1;
+    int owner_len = (int)strlen(name) - (int)strlen(domain) - 1;
     if (owner_len > 0 && name[owner_len] == '.' && strcmp(name + owner_len + 1, domain) == 0)
         buf_printf(f->out, "%.*s\tIN\tPTR\t%s.%s\n", owner_len, name, target, f->statics.ptr_domain);
 }

@@ -46,6 +46,13 @@ bool virtual_has_target(const struct virtual_entry *v, const struct ip_endpoint 
 
 /* ── this host ── */
 
+/* An address of an interface. The structure has no padding, so arrays can be compared as bytes. */
+struct host_network {
+    uint8_t address[16];
+    uint8_t prefix_len;
+    bool is_v6;
+};
+
 static struct ip_endpoint socket_endpoint(const struct sockaddr *address)
 {
     if (address->sa_family == AF_INET6)
@@ -60,13 +67,11 @@ static void add_network(const struct ifaddrs *a, struct buf *networks)
         return;
     if (a->ifa_addr->sa_family != AF_INET && a->ifa_addr->sa_family != AF_INET6)
         return;
-    struct ip_endpoint network;
-    memset(&network, 0, sizeof(network)); /* The buffers are compared with their padding. */
     const struct ip_endpoint address = socket_endpoint(a->ifa_addr), mask = socket_endpoint(a->ifa_netmask);
-    network.is_v6 = address.is_v6;
+    struct host_network network = {.is_v6 = address.is_v6};
     for (size_t i = 0; i < sizeof(mask.address); i++) {
         network.address[i] = address.address[i];
-        network.port += (uint16_t)__builtin_popcount(mask.address[i]);
+        network.prefix_len += (uint8_t)__builtin_popcount(mask.address[i]);
     }
     if (address_restricted_bits(network.is_v6, network.address) < 0)
         buf_append(networks, &network, sizeof(network));
@@ -75,9 +80,9 @@ static void add_network(const struct ifaddrs *a, struct buf *networks)
 /* Returns true if the address is in one of this host's networks or, with `is_exact`, is the host's own. */
 static bool is_in_networks(const struct virtual_table *t, const struct ip_endpoint *at, bool is_exact)
 {
-    const struct ip_endpoint *networks = (const void *)t->networks.data;
+    const struct host_network *networks = (const void *)t->networks.data;
     for (size_t i = 0; i < t->networks.len / sizeof(*networks); i++) {
-        unsigned n_bits = is_exact ? 8 * sizeof(at->address) : networks[i].port;
+        unsigned n_bits = is_exact ? 8 * sizeof(at->address) : networks[i].prefix_len;
         if (networks[i].is_v6 == at->is_v6 && address_has_prefix(at->address, networks[i].address, n_bits))
             return true;
     }

@@ -41,7 +41,7 @@ struct virtual_table { /* Initially zero. */
     uint64_t read_all_ms;      /* When all addresses must be read again, on the monotonic clock. */
     uint64_t hold_ms;          /* When is_held ends. */
     struct ip_endpoint server; /* The address of the server in use. */
-    struct buf networks;       /* This host's addresses as struct ip_endpoint, with the prefix length as the port. */
+    struct buf networks;       /* This host's addresses, as struct host_network of virtual.c. */
 };
 
 void virtual_table_fini(struct virtual_table *t);

@@ -125,12 +125,11 @@ uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 
 /* Starts the SOURCE of an instance that the agent has drained without HOLDER. A later agent ends that drain. */
 #define SOURCE_STOPPING      "stopping "
-#define SOURCE_CONTAINER     "container "   /* starts the origin of a container */
+#define SOURCE_CONTAINER     "container "   /* starts the origin of a container, "container NAME on HOST" */
 #define SOURCE_CONSUL        "Consul node " /* starts the SOURCE of an instance of [consul] import */
 #define SILENT_CONSUL_REASON "Consul is unavailable; it is served unless a probe of its port fails"
 /* Returns a SOURCE without SOURCE_STOPPING, such as "container web1 on app1". The result points into `source`. */
 const char *attribute_source_origin(const char *source);
-#define SOURCE_CONTAINER "container " /* The agent's origin of a container is "container NAME on HOST". */
 
 /* See INTERNAL_ATTRIBUTES. */
 bool spec_has_keeper(const struct instance_spec *d);

@@ -44,6 +44,12 @@ static void put_any(struct response *resp, uint16_t owner)
     response_put_record(resp, owner, DNS_HINFO, DNS_IN, ANY_TTL_S, hinfo, sizeof(hinfo));
 }
 
+/* Returns true if the name at the offset `name_at` is that of the question, not of a CNAME, and is the apex of `d`. */
+static bool is_apex_question(const struct response *resp, const struct snapshot_domain *d, size_t name_at)
+{
+    return name_at == DNS_HEADER_LEN && resp->q->name_len == d->apex.len;
+}
+
 /* Responds for a node that has neither the queried type nor a CNAME: normally NODATA, but NXDOMAIN if on_empty asks for
  * it, HINFO for an ANY query, and SERVFAIL if the template could not be built. `tmpl` is NULL for an empty
  * non-terminal. If the client may recurse, the forwarder takes over for a reverse name out of zone, and for the DS
@@ -68,7 +74,7 @@ __attribute__((noinline)) static void put_no_match(struct response *resp, const 
         response_put_negative(resp, &resp->snapshot->reverse, name_at);
         return;
     }
-    if (resp->q->type == DNS_DS && d->has_parent && resp->q->name_len == d->apex.len && name_at == DNS_HEADER_LEN)
+    if (resp->q->type == DNS_DS && d->has_parent && is_apex_question(resp, d, name_at))
         response_forward_partial(resp);
     if (tmpl != NULL && tmpl->is_nxdomain)
         resp->rcode = DNS_NXDOMAIN;

@@ -29,6 +29,7 @@
 #include "base/must.h"
 #include "base/text/number.h"
 #include "platform/net/dial.h"
+#include "platform/net/tls.h"
 
 #define NAME_CACHE_MS     60000
 #define LOOKUP_TIMEOUT_MS 30000 /* for a transfer without a deadline */
@@ -403,16 +404,33 @@ static int start(struct curl_loop *c, CURL *easy, const struct curl_destination 
     return ERR_NOMEM;
 }
 
+/* Called by libcurl before a TLS handshake, with its SSL_CTX. */
+static CURLcode on_tls_context(CURL *easy, void *ctx, void *trust)
+{
+    tls_share_ca_store(trust, ctx);
+    return CURLE_OK;
+}
+
+bool curl_loop_set_trust(CURL *easy, struct tls *trust)
+{
+    return curl_easy_setopt(easy, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2) == CURLE_OK && /* the minimum */
+           curl_easy_setopt(easy, CURLOPT_CAINFO, NULL) == CURLE_OK &&
+           curl_easy_setopt(easy, CURLOPT_CAPATH, NULL) == CURLE_OK &&
+           curl_easy_setopt(easy, CURLOPT_SSL_CTX_FUNCTION, on_tls_context) == CURLE_OK &&
+           curl_easy_setopt(easy, CURLOPT_SSL_CTX_DATA, trust) == CURLE_OK;
+}
+
 int curl_loop_add(struct curl_loop *c, CURL *easy)
 {
     char *text = NULL, *host = NULL, *port = NULL;
     CURLU *url = curl_url();
     curl_easy_getinfo(easy, CURLINFO_EFFECTIVE_URL, &text);
-    bool is_parsed = url != NULL && curl_url_set(url, CURLUPART_URL, text, 0) == CURLUE_OK &&
-                     curl_url_get(url, CURLUPART_HOST, &host, 0) == CURLUE_OK &&
-                     curl_url_get(url, CURLUPART_PORT, &port, CURLU_DEFAULT_PORT) == CURLUE_OK;
+    if (url != NULL && curl_url_set(url, CURLUPART_URL, text, 0) == CURLUE_OK) {
+        curl_url_get(url, CURLUPART_HOST, &host, 0);
+        curl_url_get(url, CURLUPART_PORT, &port, CURLU_DEFAULT_PORT);
+    }
     int rc = ERR_NOMEM;
-    if (is_parsed)
+    if (host != NULL && port != NULL)
         rc = start(c, easy, &(struct curl_destination){.host = host, .port = (uint16_t)number_at_start(port)});
     curl_free(host);
     curl_free(port);

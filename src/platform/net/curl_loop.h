@@ -8,11 +8,13 @@
 
 #include <curl/curl.h>
 #include <ev.h>
+#include <stdbool.h>
 #include <stdint.h>
 
 #include "base/err.h"
 
 struct curl_loop;
+struct tls;
 
 /* Called when a transfer has finished. The handle has been removed, so it may be reused, cleaned up or added again.
  * Called only from the event loop, never from within a function of this header. */
@@ -25,6 +27,9 @@ int curl_loop_new(struct ev_loop *loop, long max_idle, curl_done_fn *done, void 
 void curl_loop_stay_connected(struct curl_loop *c);
 /* Frees the multi handle. All transfers must have been removed. Accepts NULL. */
 void curl_loop_free(struct curl_loop *c);
+/* Makes a handle require TLS 1.2 or later, and trust only the CAs of `trust`, which must outlive its transfers. Returns
+ * false if memory runs out. */
+bool curl_loop_set_trust(CURL *easy, struct tls *trust) MUST_CHECK;
 /* Starts a transfer to the host of its URL. The caller still owns `easy`. A lookup may take 30 s in addition to the
  * handle's timeouts. Returns 0 or ERR_NOMEM. */
 int curl_loop_add(struct curl_loop *c, CURL *easy) MUST_CHECK;

@@ -269,13 +269,6 @@ static size_t on_body(char *data, size_t size, size_t n, void *arg)
     return size * n;
 }
 
-/* Called by libcurl before a TLS handshake. Makes the SSL_CTX `ctx` use the CA certificates of the struct tls `arg`. */
-static CURLcode set_trust_store(CURL *easy, void *ctx, void *arg)
-{
-    tls_share_ca_store(arg, ctx);
-    return CURLE_OK;
-}
-
 /* Sets the libcurl options that mail and webhooks share. Returns false if memory runs out. */
 static bool set_common(struct transfer *t)
 {
@@ -283,7 +276,7 @@ static bool set_common(struct transfer *t)
     struct tls *trust = t->delivery->owner->trust;
     if (trust == NULL)
         trust = t->delivery->owner->system;
-    if (curl_easy_setopt(e, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2) != CURLE_OK) /* the minimum */
+    if (!curl_loop_set_trust(e, trust))
         return false;
     return curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_VERBOSE, 1L) == CURLE_OK &&
@@ -297,10 +290,6 @@ static bool set_common(struct transfer *t)
            curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, t) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_PROXY, "") == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_CAINFO, NULL) == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_SSL_CTX_FUNCTION, set_trust_store) == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_SSL_CTX_DATA, trust) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_MS) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_TIMEOUT_MS, TIMEOUT_MS) == CURLE_OK;
 }

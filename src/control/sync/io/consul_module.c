@@ -63,7 +63,8 @@ struct consul_import {
  * expires because the heartbeats still go to Consul. Only a success that was not merely assumed ends that doubt. */
 static bool may_lack_result(const struct instance *i, const struct check_spec *check)
 {
-    if (check->type != CHECK_TTL || check->is_delegated || check->has_tag)
+    bool needs_heartbeats = check->type == CHECK_TTL && !check->is_delegated && !check->has_tag;
+    if (!needs_heartbeats)
         return check->initial == CHECK_CRITICAL && !i->has_passed;
     return check->initial == CHECK_PASSING || check->initial == CHECK_WARNING || !i->has_passed;
 }
@@ -201,9 +202,12 @@ static bool nodes_disagree(struct consul_import *m)
 static const struct owner *first_reader(const struct node_list *nodes)
 {
     const struct owner *first = NULL;
-    for (const struct owner *node = nodes != NULL ? nodes->self : NULL; node != NULL; node = node->next)
-        if (node->is_live && node->reads_consul && (first == NULL || strcmp(node->name, first->name) < 0))
+    for (const struct owner *node = nodes != NULL ? nodes->self : NULL; node != NULL; node = node->next) {
+        if (!node->is_live || !node->reads_consul)
+            continue;
+        if (first == NULL || strcmp(node->name, first->name) < 0)
             first = node;
+    }
     return first;
 }
 
@@ -394,8 +398,9 @@ int consul_module_start(struct consul_import *m, const struct consul_module_deps
     /* Startup waits only if nothing has kept the instances, and if no other module ends that wait. */
     bool is_stored = deps->nodes != NULL || core_deps(deps->core)->store_vtable->is_durable;
     bool is_first_process = deps->lifecycle->upgrade == UPGRADE_NONE;
-    bool has_import = consul_config(settings->config)->import != NULL;
-    if (has_import && !is_stored && is_first_process && etcd_config(settings->config)->n_import == 0)
+    bool is_only_import =
+        consul_config(settings->config)->import != NULL && etcd_config(settings->config)->n_import == 0;
+    if (is_only_import && !is_stored && is_first_process)
         m->startup_ms = deps->time->mono_ms + STARTUP_MS;
     return follow(m, settings);
 }

@@ -133,12 +133,6 @@ static void on_response(void *arg, CURL *easy, CURLcode code)
     timer_restart_from_now(w->o.loop, &w->timer, 0);
 }
 
-static CURLcode set_trust_store(CURL *easy, void *ctx, void *trust)
-{
-    tls_share_ca_store(trust, ctx);
-    return CURLE_OK;
-}
-
 /* Redirects are not followed, so the token goes only to the configured server. Returns false if memory runs out. */
 static bool set_options(struct consul_watch *w)
 {
@@ -150,6 +144,8 @@ static bool set_options(struct consul_watch *w)
         if (w->headers == NULL)
             return false;
     }
+    if (!curl_loop_set_trust(e, w->o.trust))
+        return false;
     return curl_easy_setopt(e, CURLOPT_HTTPHEADER, w->headers) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_HEADERFUNCTION, on_header) == CURLE_OK &&
@@ -158,11 +154,6 @@ static bool set_options(struct consul_watch *w)
            curl_easy_setopt(e, CURLOPT_WRITEDATA, w) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_PROXY, "") == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_SSLVERSION, (long)CURL_SSLVERSION_TLSv1_2) == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_CAINFO, NULL) == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_CAPATH, NULL) == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_SSL_CTX_FUNCTION, set_trust_store) == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_SSL_CTX_DATA, w->o.trust) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_MS) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_TIMEOUT_MS, TIMEOUT_MS) == CURLE_OK;
 }
