@@ -19,7 +19,6 @@ modules by file name, so file names must be unique across the directories."""
 
 import os
 import pathlib
-import random
 import re
 import resource
 import shutil
@@ -50,8 +49,6 @@ OPT_IN_MARKERS = {
 
 # ROLLCALL_TESTS=core leaves out the tests that have one of these markers, directories or fixtures.
 NOT_CORE = {"third_party", "extended", "cluster", "sync", "old_release"}
-# ROLLCALL_TESTS=sample runs one in this many tests, which ROLLCALL_SEED chooses.
-SAMPLE_ONE_IN = 3
 
 internal_errors = []
 
@@ -124,19 +121,11 @@ def is_selected(config, item):
     return all(name in config.option.markexpr for name in OPT_IN_MARKERS if item.get_closest_marker(name))
 
 
-def select(config, items):
-    """Returns the set of the tests to run. It is the same in all workers."""
-    selected = [item for item in items if is_selected(config, item)]
-    if os.environ.get("ROLLCALL_TESTS") == "sample":
-        selected = random.Random(os.environ["ROLLCALL_SEED"]).sample(selected, len(selected) // SAMPLE_ONE_IN)
-    return set(selected)
-
-
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
     """Deselects tests that do not apply. In a parallel run, starts the longest tests first and keeps tests that share
     a fixture on one worker."""
-    selected = select(config, items)
+    selected = {item for item in items if is_selected(config, item)}
     config.hook.pytest_deselected(items=[item for item in items if item not in selected])
     items[:] = [item for item in items if item in selected]
     if "PYTEST_XDIST_WORKER" not in os.environ:
