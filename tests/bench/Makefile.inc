@@ -66,6 +66,13 @@ bench-cluster: rollcalld $(bench_tools)
 bench-http: rollcalld $(bench_tools)
 	$(bench_run) web
 
+# Compares this tree with release 1.0.0, which is built in BASELINE with the same CFLAGS unless it is already there.
+BASELINE = $(abs_builddir)/baseline
+.PHONY: bench-release
+bench-release: rollcalld $(bench_tools)
+	$(srcdir)/tests/lib/old_release "$(BASELINE)" "$(CFLAGS)"
+	$(bench_run) --baseline "$(BASELINE)" paths release
+
 .PHONY: bench-migration
 bench-migration: rollcalld
 	$(srcdir)/tests/lib/peers "$(PEERS)" consul

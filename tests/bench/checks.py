@@ -16,7 +16,7 @@ DEFAULTS = {"seconds": 30.0, "services": 1000}
 QUICK = {"seconds": 1.0, "services": 5}
 LATE_MS = 200      # The goal is that 99 % of the probes start within this delay.
 SETTLE_SECONDS = 120
-CPU_GOAL = 0.15
+CPU_RATIO = 3      # the goal for the server's CPU time, relative to that of the targets
 LEASE_S = 5        # of the instances that are renewed once a second while the checks fail
 # Fewer client connections leave a descriptor for each check, even with a low open file limit.
 FEW_CLIENTS = {"registry.clients": 100, "dns.tcp_clients": 10}
@@ -48,18 +48,20 @@ def wait(progress, what, seconds):
     time.sleep(seconds)
 
 
-def measure_steady(server, count, args, progress):
+def measure_steady(server, target, count, args, progress):
     """Measures after two intervals of passing checks, when the initial burst is over and the budget has settled."""
     servers.wait_for("the initial health checks", lambda: int(server.info()["state_passing"]) == count, SETTLE_SECONDS)
     for _ in range(0 if args.quick else 2):
         wait(progress, "the initial health checks", int(server.info()["check_interval_ms"]) / 1000)
     interval_s = int(server.info()["check_interval_ms"]) / 1000
-    before, cpu, start = server.info(), machine.cpu_seconds(server.pid), time.monotonic()
+    before, start = server.info(), time.monotonic()
+    cpu, target_cpu = machine.cpu_seconds(server.pid), machine.cpu_seconds(target.pid)
     wait(progress, f"{count:,} checks every {interval_s:g} s", args.seconds)
     after, took = server.info(), time.monotonic() - start
     grown = {key: int(after[key]) - int(before[key]) for key in after if key.startswith("probes_")}
     return {"interval": interval_s, "seconds": took, "cpu": (machine.cpu_seconds(server.pid) - cpu) / took,
-            "grown": grown, "steps": late_steps(after), "kept": int(after["probe_connections_max"])}
+            "target_cpu": (machine.cpu_seconds(target.pid) - target_cpu) / took, "grown": grown,
+            "steps": late_steps(after), "kept": int(after["probe_connections_max"])}
 
 
 def measure_failure(server, count, args, fail, progress):
@@ -89,7 +91,7 @@ def measure(case, count, args, progress):
         server = servers.Rollcalld(args.build, options)
         servers.finish(servers.load(args.build, server.registry, "target", 0, count, 0, 0, target.port, "TTL", "24h",
                                     "CHECK", f"{kind}://"))
-        steady = measure_steady(server, count, args, progress)
+        steady = measure_steady(server, target, count, args, progress)
         return steady | measure_failure(server, count, args, lambda: target.process.send_signal(number), progress)
     finally:
         if server is not None:
@@ -101,7 +103,7 @@ def steady_row(kind, seen):
     grown, started = seen["grown"], max(1, seen["grown"]["probes_started"])
     late = [f"{grown[f'probes_later_than_{ms}ms'] * 100 / started:.3f} %" for ms in seen["steps"]]
     return (kind, f"{seen['kept']:,}", f"{seen['interval']:.1f} s", f"{started / seen['seconds']:,.0f}", *late,
-            grown["probes_skipped"], f"{seen['cpu'] * 100:.1f} % of a core",
+            grown["probes_skipped"], f"{seen['cpu'] * 100:.1f} % of a core", f"{seen['target_cpu'] * 100:.1f} %",
             f"{seen['cpu'] * seen['seconds'] * 1e6 / started:.1f} µs")
 
 
@@ -118,7 +120,8 @@ def goals_of(results):
     goals = report.Goals()
     goals.at_most(f"checks that start more than {LATE_MS} ms late, in percent", max(map(late_percent, results)), 1.0)
     goals.at_most("checks skipped", sum(seen["grown"]["probes_skipped"] for seen in results), 0, "{:.0f}")
-    goals.at_most("CPU, in cores", max(seen["cpu"] for seen in results), CPU_GOAL)
+    goals.at_most("CPU time, relative to the minimal server that accepts the probes",
+                  max(seen["cpu"] / max(seen["target_cpu"], 1e-6) for seen in results), CPU_RATIO, "{:.2f}")
     goals.at_most("leases lost", sum(seen["expired"] + seen["renewals"]["errors"] for seen in results), 0, "{:.0f}")
     goals.at_most("queries lost", sum(seen["lost"] for seen in results), 0, "{:.0f}")
     return goals
@@ -135,7 +138,7 @@ def run(args, directory, progress):
         f"{count:,} instances with a default check, each at its own address. Measured for {args.seconds:.0f} s after "
         "the initial probes. The server has one core, the targets another.",
         report.table(("check", "connection limit", "interval", "probes per second", *steps, "skipped", "server CPU",
-                      "CPU per probe"),
+                      "targets' CPU", "server CPU per probe"),
                      [steady_row(case[0], seen) for case, seen in zip(cases, results)]),
         f"All targets then fail at once, while {count:,} other instances renew a lease of {LEASE_S} s once a second.",
         report.table(("check", "fault", "critical at the end", "renewals", "slowest renewal", "expired leases",

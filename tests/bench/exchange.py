@@ -20,7 +20,7 @@ DEFAULTS = {"pairs": 5, "seconds": 2.0, "services": 5000}
 QUICK = {"pairs": 1, "seconds": 0.2, "services": 30}
 PAUSE_US = 2000   # pause between latency samples
 SAMPLES_PER_S = 60   # approximate, for each of etcd and DNS
-FOUND_MS = 5
+FOUND_RATIO = 2.5  # the goal for the latency of DNS, relative to that of a watch
 LOAD_S = 1        # CPU time goal for importing 50,000 instances at startup
 IMPORT = "plain:/bench"
 KINDS = {"a standalone server": {"store.type": "memory"},
@@ -101,8 +101,8 @@ def text(bench):
               for what in ("p50", "p99")}
         rows += [(f"{what}{kind}", *(report.spread(ms[source, p]) for p in ("p50", "p99")))
                  for source, what in (("etcd", "until the etcd watch event, with "), ("dns", "until answered by "))]
-        goals.at_most(f"put until DNS answers, {kind}, p50, ms", median(ms["dns", "p50"]),
-                      median(ms["etcd", "p50"]) + FOUND_MS, "{:.2f}")
+        goals.at_most(f"put until DNS answers, {kind}, p50, relative to the watch event",
+                      median(dns / etcd for dns, etcd in zip(ms["dns", "p50"], ms["etcd", "p50"])), FOUND_RATIO, "{:.2f}")
     count = bench.args.services * names.PER_SERVICE
     goals.at_most(f"CPU seconds to import {count:,} instances at startup", median(bench.loads), LOAD_S, "{:.2f}")
     return "\n\n".join([

@@ -124,8 +124,10 @@ def goals(bench):
     for name, what in DEAD.items():
         found.at_most(f"p99 for local names during a forwarding flood, {what}, relative to no flood",
                       median(ratios(bench, ("flood", name), ("alone", name), "p99")), 1.5)
-        found.at_most("slowest failure of a forwarded query, ms",
-                      max(s["others"]["max"] for s in bench.results["flood", name]) / 1000, TIMEOUT_MS, "{:.0f}")
+        slices = bench.results["flood", name]
+        stall_us = max(s["max"] for s in slices)  # A stall of the machine delays local responses and failures alike.
+        found.at_most("slowest failure of a forwarded query, relative to the timeout plus the slowest local response",
+                      max(s["others"]["max"] for s in slices) / (TIMEOUT_MS * 1000 + stall_us), 1)
     return found.text()
 
 

@@ -22,11 +22,13 @@
 #define READ_MAX    (256 * 1024)
 #define HEAD_MAX    2048
 #define EVENTS      256
+#define LAST_CHUNK  "\r\n0\r\n\r\n"
 
 struct connection {
     int fd;
     size_t head_len, body_left;
-    bool in_body, is_stream;
+    bool in_body, is_stream, is_chunked;
+    char tail[sizeof(LAST_CHUNK) - 1]; /* the last bytes of a chunked body so far */
     char head[HEAD_MAX + 1];
 };
 
@@ -81,14 +83,22 @@ static void parse_header(struct load *l, struct connection *c)
 {
     const char *length = strcasestr(c->head, "\r\nContent-Length:");
     c->is_stream = length == NULL && l->is_once;
-    if (length == NULL && !c->is_stream) {
-        fprintf(stderr, "http_load: the response has no Content-Length\n");
-        exit(1);
-    }
-    c->body_left = c->is_stream ? 0 : strtoul(length + 17, NULL, 10);
+    c->is_chunked = length == NULL && !l->is_once;
+    c->body_left = length == NULL ? 0 : strtoul(length + 17, NULL, 10);
+    memset(c->tail, 0, sizeof(c->tail));
     l->errors += strncmp(c->head, "HTTP/1.1 200", 12) != 0;
     c->head_len = 0;
     c->in_body = true;
+}
+
+/* Notes the end of `data`, and returns true if the last chunk has arrived. No JSON text resembles it. */
+static bool ends_chunks(struct connection *c, const char *data, size_t len)
+{
+    size_t added = len < sizeof(c->tail) ? len : sizeof(c->tail);
+    size_t kept = sizeof(c->tail) - added;
+    memmove(c->tail, c->tail + added, kept);
+    memcpy(c->tail + kept, data + len - added, added);
+    return memcmp(c->tail, LAST_CHUNK, sizeof(c->tail)) == 0;
 }
 
 /* Consumes received bytes and returns true once the response is complete. No bytes can follow it, because requests are
@@ -107,6 +117,10 @@ static bool consume(struct load *l, struct connection *c, const char *data, size
         return false;
     if (c->is_stream) { /* The server writes each event in one piece, so no reassembly is needed. */
         c->in_body = memmem(data, len, "event: change\n", 14) == NULL;
+        return !c->in_body;
+    }
+    if (c->is_chunked) {
+        c->in_body = !ends_chunks(c, data, len);
         return !c->in_body;
     }
     c->body_left -= len < c->body_left ? len : c->body_left;

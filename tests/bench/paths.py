@@ -22,7 +22,7 @@ import servers
 TITLE = "Query paths"
 DEFAULTS = {"pairs": 15, "seconds": 0.02, "services": 15000}
 QUICK = {"pairs": 1, "seconds": 0.02, "services": 30}
-OURS, COPY = "rollcalld", "rollcalld, second copy"
+OURS, COPY, PREVIOUS = "rollcalld", "rollcalld, second copy", "previous release"
 REPEATED = {"cached": "cached name", "nxdomain": "random NXDOMAIN", "below": "NXDOMAIN below a service",
             "cookie": "client cookie", "low": "5,000 queries/s", "tcp": "pipelined TCP"}
 FIRST = {"service": "first query, service", "tag": "first query, tag", "instance": "first query, instance"}
@@ -91,19 +91,19 @@ class Bench:
         return self.keep(stack,
                          servers.Generator(self.args.build, write_lines(os.path.join(self.directory, key), lines)))
 
-    def rollcalld(self, stack, workload, count, tags):
-        server = self.keep(stack, UntunedRollcalld(self.args.build))
+    def rollcalld(self, stack, name, workload, count, tags):
+        server = self.keep(stack, UntunedRollcalld(self.args.baseline if name == PREVIOUS else self.args.build))
         words = [word for tag in tags for word in ("TAG", tag)]
         servers.finish(servers.load(self.args.build, server.registry, workload, 0, count, 0, 0, "TTL", "24h", *words))
         return server
 
     def start(self, stack, zone, services, tags=()):
-        """Starts gdnsd, Knot and both copies of rollcalld with the same records. Queries only the last service."""
+        """Starts gdnsd, Knot and each rollcalld with the same records. Queries only the last service."""
         directory = stack.enter_context(tempfile.TemporaryDirectory(dir=self.directory))
         running = {kind.name: self.keep(stack, kind(directory, zone))
                    for kind in (servers.Gdnsd, servers.Knot) if kind in self.peers}
-        for name in self.shuffled([OURS, COPY]):
-            running[name] = self.rollcalld(stack, "register", services * names.PER_SERVICE, tags)
+        for name in self.shuffled([OURS, COPY, PREVIOUS] if self.args.baseline else [OURS, COPY]):
+            running[name] = self.rollcalld(stack, name, "register", services * names.PER_SERVICE, tags)
         for server in running.values():
             wait_until_loaded(server, [services - 1])
         return running
@@ -244,7 +244,7 @@ class Bench:
     def large_service(self, stack):
         """Adds one instance per round to three servers, one of which answers a query for each tag beforehand. Every
         instance has every tag. The cost of those queries is recorded too, because a change can defer work to them."""
-        running = {name: self.rollcalld(stack, "big", self.big, TAGS) for name in (OURS, COPY, TAGGED)}
+        running = {name: self.rollcalld(stack, name, "big", self.big, TAGS) for name in (OURS, COPY, TAGGED)}
         connections = {name: stack.enter_context(socket.create_connection(("127.0.0.1", server.registry), 30))
                        for name, server in running.items()}
         for number in range(self.args.pairs):

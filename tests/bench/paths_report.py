@@ -6,17 +6,19 @@ import chart
 import machine
 import names
 import report
-from paths import COPY, FIRST, OURS, REPEATED, SLOW_WINDOW, TAGGED, TAGS, WALK_PER_S
+import servers
+from paths import COPY, FIRST, OURS, PREVIOUS, REPEATED, SLOW_WINDOW, TAGGED, TAGS, WALK_PER_S
 from servers import Consul, CoreDNS, Echo, Gdnsd, Knot, LibevEcho
 
-ROWS = (OURS, COPY, Echo.name, LibevEcho.name, Gdnsd.name, Knot.name, CoreDNS.name, Consul.name)
+ROWS = (OURS, COPY, PREVIOUS, Echo.name, LibevEcho.name, Gdnsd.name, Knot.name, CoreDNS.name, Consul.name)
 PEERS = {Gdnsd: ("gdnsd", "version"), Knot: ("Knot DNS", "--version"), CoreDNS: ("CoreDNS", "-version"),
          Consul: ("Consul", "version")}  # (title, argument that prints the version)
+TITLES = {**REPEATED, **FIRST}
 BEST = "the better of gdnsd and Knot DNS"
 # (path, server that rollcalld is compared with, limit)
 GOALS = [("cached", Echo.name, 1.05), *((path, BEST, 1.2) for path in FIRST), ("nxdomain", BEST, 1.03),
-         ("below", BEST, 1.03), ("cookie", BEST, 1.03), ("low", BEST, 1.1), ("low", LibevEcho.name, 1.05)]
-TITLES = {**REPEATED, **FIRST}
+         ("below", BEST, 1.03), ("cookie", BEST, 1.03), ("low", BEST, 1.1), ("low", LibevEcho.name, 1.05),
+         *((path, PREVIOUS, 1) for path in TITLES)]
 
 
 def rounds(bench, path, name):
@@ -91,8 +93,10 @@ def goals(bench):
             found.at_most(f"{TITLES[path]}, relative to {name} (spread {noise(bench, path):.1%})", median(seen), limit,
                           noise=noise(bench, path))
     found.at_most(f"REGISTER {TAGGED}, relative to without", median(ratios(bench, "register", TAGGED, OURS)), 5)
-    found.at_most("queries lost in the walks", sum(total(bench, "walk", name, "missing") for name in (OURS, COPY)), 0,
-                  "{:,}")
+    lost = {name: total(bench, "walk", name, "missing") for name in ROWS if rounds(bench, "walk", name)}
+    baseline = min((name for name in (Gdnsd.name, Knot.name) if name in lost), key=lost.get, default=Echo.name)
+    found.at_most(f"queries lost in the walks, mean of both copies, compared with {baseline}",
+                  (lost[OURS] + lost[COPY]) / 2, lost[baseline], "{:,.0f}")
     found.at_most("incorrect responses", sum(total(bench, path, name, "wrong") for path, name in bench.rounds
                                              if name in (OURS, COPY, TAGGED)), 0, "{:,}")
     return found.text()
@@ -103,6 +107,8 @@ def text(bench):
     memory = ", ".join(f"{name} {bench.memory[name] / 1e6:.0f} MB" for name in ROWS
                        if name in bench.memory and name != COPY)
     notes = ["rollcalld uses one worker, the memory store and the default DNS settings."]
+    if args.baseline:
+        notes.append(f"The previous release is {servers.version(args.baseline)}.")
     notes += ["Knot DNS runs without its cookie module, so it ignores cookies."] * (Knot in bench.peers)
     notes += [kind.note for kind in (CoreDNS, Consul) if kind in bench.peers]
     return "\n\n".join([

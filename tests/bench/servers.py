@@ -31,6 +31,12 @@ def wait_for(what, condition, seconds=READY_SECONDS):
         time.sleep(0.05)
 
 
+def version(build):
+    """Returns the name and version of the server in a build directory, such as "rollcalld 1.0.0"."""
+    output = subprocess.check_output([os.path.join(build, "rollcalld"), "--version"], text=True)
+    return " ".join(output.split()[:2])
+
+
 class Server:
     """Base class of the benchmarked servers. `note` is an optional remark for the report on how responses differ."""
     name = note = process = port = None
@@ -158,14 +164,14 @@ class Consul(Server):
             "cache for DNS (`use_cache`).")
 
     def __init__(self, directory, services):
-        self.port = free_port()
+        self.port, self.http = free_port(), free_port()
         path = os.path.join(directory, "consul.json")
         config = {
             "node_name": "bench", "bind_addr": "127.0.0.1", "client_addr": "127.0.0.1", "log_level": "err",
             "disable_update_check": True, "connect": {"enabled": False},
             "domain": names.DOMAIN.removeprefix("service."),
-            "ports": {"dns": self.port, "server": free_port(), "serf_lan": free_port(), "serf_wan": -1, "http": -1,
-                      "grpc": -1},
+            "ports": {"dns": self.port, "server": free_port(), "serf_lan": free_port(), "serf_wan": -1,
+                      "http": self.http, "grpc": -1},
             "dns_config": {"allow_stale": True, "use_cache": True, "service_ttl": {"*": "5s"}},
             "services": [{"name": names.service(i // names.PER_SERVICE), "id": names.instance_id(i),
                           "address": names.address(i), "port": names.PORT}

@@ -3,8 +3,8 @@
  *
  *     sqlite_rate SOURCE TARGET GROUP
  *
- * The schema and the rows of the `instance` table are read from SOURCE before timing starts, so they match any server
- * version. TARGET must not exist. Prints one line of JSON. */
+ * The schema and the rows of the `instance` table are read from SOURCE first, so they match any server version. That
+ * is timed separately. TARGET must not exist. Prints one line of JSON. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <sqlite3.h>
@@ -126,7 +126,9 @@ int main(int argc, char **argv)
     sqlite3 *to = open_file(argv[2], SQLITE_OPEN_READWRITE | SQLITE_OPEN_CREATE | SQLITE_OPEN_NOMUTEX);
     exec(to, "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -16384");
     copy_schema(from, to);
+    double read_begin = now_s();
     struct rows r = read_rows(from);
+    double read_s = now_s() - read_begin;
     sqlite3_stmt *s = prepare_upsert(to, r.columns);
     double begin = now_s();
     for (size_t row = 0; row < r.n; row++) {
@@ -136,7 +138,7 @@ int main(int argc, char **argv)
         if (row % group == group - 1 || row == r.n - 1)
             exec(to, "COMMIT");
     }
-    printf("{\"seconds\": %.6f, \"rows\": %zu, \"group\": %zu}\n", now_s() - begin, r.n, group);
+    printf("{\"seconds\": %.6f, \"read_seconds\": %.6f, \"rows\": %zu}\n", now_s() - begin, read_s, r.n);
     sqlite3_finalize(s);
     sqlite3_close(from);
     sqlite3_close(to);

@@ -30,7 +30,7 @@ GROUP = 64
 SLICES = 3         # pairs of DNS measurements per round, without and with write load
 MARGIN_S = 0.2      # The write load starts this long before a measurement and ends this long after it.
 STARTS = 3         # starts measured after a clean shutdown, and again after kill -9
-START_CPU_S = 3
+START_RATIO = 3    # the goal for a start, relative to plain SQLite reading as many rows into memory
 FILE_BYTES = 400
 
 
@@ -42,6 +42,7 @@ class Bench:
         self.costs = []  # per round, CPU seconds per registration: (control thread, store thread, clients)
         self.worker_us = {"quiet": [], "beside": []}
         self.write_rates = []
+        self.row_read_s = []  # per round, the time that plain SQLite takes to read a row
         self.starts = {"clean": [], "killed": []}
         self.ready = {"clean": [], "killed": []}
         self.open = []
@@ -88,6 +89,7 @@ class Bench:
         if seen["rows"] != self.count:
             raise machine.Failure(f"{source} has {seen['rows']} rows, expected {self.count}")
         self.rates["sqlite"].append(seen["rows"] / seen["seconds"])
+        self.row_read_s.append(seen["read_seconds"] / seen["rows"])
 
     def round(self, where):
         self.progress.step(f"{where}: {CONNECTIONS} connections, one request each", 3)
@@ -224,8 +226,9 @@ def text(bench):
     goals.at_least(f"{what}: two requests each", median(ratios["two"]), 0.5)
     goals.at_least(f"{what}: {GROUP} requests each", median(ratios["pipelined"]), 0.5)
     goals.at_most("worker CPU per DNS query, with writes relative to without", median(cost), 1.1)
-    goals.at_most(f"CPU seconds from exec to the first response, {bench.large_count:,} instances",
-                  max(median(s) for s in bench.starts.values()), START_CPU_S)
+    read_s = median(bench.row_read_s) * bench.large_count
+    goals.at_most(f"CPU time from exec to the first response, relative to plain SQLite reading as many rows ({read_s:.2f} s)",
+                  max(median(s) for s in bench.starts.values()) / read_s, START_RATIO, "{:.1f}")
     goals.at_most("database bytes per instance", bench.file_bytes, FILE_BYTES, "{:.0f}")
     return "\n\n".join([
         f"{bench.args.pairs} rounds of {bench.count:,} registrations each, on {file_system(bench.directory)}; medians, "
