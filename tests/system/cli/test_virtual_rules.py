@@ -9,6 +9,7 @@ import socket
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor, wait
+from pathlib import Path
 
 import pytest
 
@@ -428,6 +429,14 @@ def test_the_rules_outlast_a_restart_and_a_reboot_without_servers_but_not_a_stop
     assert site.request() == backend
     assert site.rules.stop(signal.SIGINT) == 0
     assert site.rules.run("nft", "list", "ruleset") == ""
+
+
+@pytest.mark.parametrize("sample", sorted(Path(__file__).parents[1].glob("compatibility/*/rules.nft")),
+                         ids=lambda path: path.parent.name)
+def test_the_rules_that_a_release_has_saved_are_loaded_without_servers(site, sample):
+    site.server.stop()
+    site.rules.path.write_text(sample.read_text())
+    site.start("10.0.0.1:80", "10.0.0.2:80")
 
 
 @pytest.mark.seconds(60)

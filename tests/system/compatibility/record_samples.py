@@ -18,6 +18,9 @@ from waiting import wait_until
 
 SHARED = """[dns]
 ttl = 7s
+[service web]
+virtual = 198.18.0.10:80
+min_instances = 1
 [region eu]
 subnets = 10.1.0.0/16
 [notify ops]
@@ -66,6 +69,12 @@ def fill(s, samples):
     rollcall("drain", "web", "drained")
     rollcall("drain", "--host=10.0.0.4", "--reason=new disk")
     rollcall("deregister", "web", "held", "--hold=1h")
+    rollcall("register", "cache", "10.0.4.1", 6379, "--id=asked", "--ttl=0", "--check=ttl 40d",
+             "--check=tcp://127.0.0.1:9 body=PING match=PONG interval=1h")
+    with s.redis(password=(samples / "admin.token").read_text().strip()) as client:
+        for number, name in enumerate(["kept", "stopping"], 1):
+            client.execute_command("REGISTER", "shop", f"10.0.5.{number}", 80, "ID", name, "HOLDER", "run-1")
+        client.execute_command("DRAIN", "shop", "stopping", "HOLDER", "run-1")
     rollcall("silence", "--note=planned", "api", "365d")
     rollcall("register", "mail", "10.0.3.1", 25, "--id=failed", "--ttl=0", "--check=ttl 1h")
     rollcall("report", "mail", "failed", "passing")
@@ -78,7 +87,9 @@ def test_standalone(server, samples, host, tmp_path):
     with Upstream(host="10.77.0.53", port=53):
         (tmp_path / "resolv.conf").write_text("nameserver 10.77.0.53\n")
         s = server(dev=False, config="", dns="127.0.0.1:53", through=host.wrapper)
-        fill(s, samples)("backup", samples / "backup.json")
+        rollcall = fill(s, samples)
+        rollcall("backup", samples / "backup.json")
+        rollcall("export", "--format=nftables", "--output", samples / "rules.nft")
         wait_until(lambda: s.query_records(s.name("db")))
         (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\n")
         s.signal(signal.SIGHUP)

@@ -26,7 +26,7 @@ NO_UPSTREAM = {"forward.upstreams": "127.0.0.1:9"}
 @pytest.fixture(params=RELEASES, ids=lambda path: path.name)
 def samples(request, tmp_path):
     """A new copy, so that the files are writable, private and recently modified."""
-    copy = shutil.copytree(request.param, tmp_path / "samples", copy_function=shutil.copyfile)
+    copy = shutil.copytree(request.param, tmp_path / request.param.name, copy_function=shutil.copyfile)
     for path in [copy, *copy.rglob("*")]:
         path.chmod(0o700 if path.is_dir() else 0o600)
     return copy
@@ -68,11 +68,21 @@ def assert_has_alerts(s, samples):
     assert "alert_state_unsupported" not in s.log()
 
 
+def assert_has_holders(s, samples):
+    """A backup omits them. 1.0.0 has none."""
+    if samples.name == "1.0.0":
+        return
+    instances = json.loads(rollcall(s, samples, "ls", "shop", "--json").stdout)
+    assert [(i["id"], i["holder"], i["state"]) for i in instances] == [("kept", "run-1", "passing"),
+                                                                       ("stopping", "run-1", "draining")]
+
+
 def test_sqlite_store_and_resolver_cache(server, samples):
     (samples / "state/shared-settings").unlink()  # The settings must come from the store.
     s = start_with_state(server, samples)
     assert_has_everything(s, samples)
     assert_has_alerts(s, samples)
+    assert_has_holders(s, samples)
     assert s.query_records(s.name("db")) == ["203.0.113.7"]
     assert "store_damaged" not in s.log()
 
@@ -117,13 +127,14 @@ def test_token_file(server, samples):
 def test_etcd(cluster, samples):
     c = cluster(nodes=0)
     values = json.loads((samples / "etcd.json").read_text())
-    silence = "/rollcall/state/all/silence/api"  # It lasts at most a year, so move its end.
+    [silence] = (key for key in values if key.endswith("/silence/api"))  # It lasts at most a year, so move its end.
     values[silence] = re.sub(r"\d{16}", str(int(time.time() + 3600) * 1000000), values[silence])
     for key, value in values.items():
         c.etcd.ctl("put", key, value)
     node = c.add("a", options=NO_UPSTREAM)
     assert_has_everything(node, samples)
     assert_has_alerts(node, samples)
+    assert_has_holders(node, samples)
     assert "planned" in rollcall(node, samples, "silence").stdout
 
 
