@@ -101,8 +101,8 @@ def text(bench):
               for what in ("p50", "p99")}
         rows += [(f"{what}{kind}", *(report.spread(ms[source, p]) for p in ("p50", "p99")))
                  for source, what in (("etcd", "until the etcd watch event, with "), ("dns", "until answered by "))]
-        goals.at_most(f"put until DNS answers, {kind}, p50, relative to the watch event",
-                      median(dns / etcd for dns, etcd in zip(ms["dns", "p50"], ms["etcd", "p50"])), FOUND_RATIO, "{:.2f}")
+        ratio = median(dns / etcd for dns, etcd in zip(ms["dns", "p50"], ms["etcd", "p50"]))
+        goals.at_most(f"put until DNS answers, {kind}, p50, relative to the watch event", ratio, FOUND_RATIO, "{:.2f}")
     count = bench.args.services * names.PER_SERVICE
     goals.at_most(f"CPU seconds to import {count:,} instances at startup", median(bench.loads), LOAD_S, "{:.2f}")
     return "\n\n".join([

@@ -52,7 +52,8 @@ class Bench:
         self.results[f"{what}, µs"][release].append(cpu * 1e6 / operations)
 
     def load(self, server, workload, count, *words):
-        return servers.finish(servers.load(self.args.build, server.registry, workload, 0, count, 0, 0, *words))["requests"]
+        process = servers.load(self.args.build, server.registry, workload, 0, count, 0, 0, *words)
+        return servers.finish(process)["requests"]
 
     # ── cases; each measures one release once ──
 
@@ -157,16 +158,16 @@ class Bench:
 def text(bench):
     rows, worst = [], 0
     for what, seen in bench.results.items():
-        ratios = [current / previous for current, previous in zip(seen["current"], seen["previous"]) if previous > 0]
-        rows.append((what, report.spread(seen["previous"]), report.spread(seen["current"]), report.spread(ratios or [1])))
-        worst = max(worst, median(ratios or [1]))
+        ratios = [new / old for new, old in zip(seen["current"], seen["previous"]) if old > 0] or [1]
+        rows.append((what, report.spread(seen["previous"]), report.spread(seen["current"]), report.spread(ratios)))
+        worst = max(worst, median(ratios))
     goals = report.Goals()
     goals.at_most("highest ratio", worst, LIMIT, "{:.2f}")
     previous = servers.version(bench.args.baseline)
     return "\n\n".join([
         f"CPU time of the server for each operation, with {bench.count:,} instances, and a tenth of them with etcd or "
-        f"with default checks. Medians with quartiles of {bench.args.pairs} rounds; ratios compare measurements from the "
-        "same round. For authoritative queries, see the [query paths](#query-paths).",
+        f"with default checks. Medians with quartiles of {bench.args.pairs} rounds; ratios compare measurements from "
+        "the same round. For authoritative queries, see the [query paths](#query-paths).",
         report.table(("", previous, servers.version(bench.args.build), "ratio"), rows), goals.text()])
 
 

@@ -227,7 +227,7 @@ def text(bench):
     goals.at_least(f"{what}: {GROUP} requests each", median(ratios["pipelined"]), 0.5)
     goals.at_most("worker CPU per DNS query, with writes relative to without", median(cost), 1.1)
     read_s = median(bench.row_read_s) * bench.large_count
-    goals.at_most(f"CPU time from exec to the first response, relative to plain SQLite reading as many rows ({read_s:.2f} s)",
+    goals.at_most(f"CPU time until the first response, relative to plain SQLite reading as many rows ({read_s:.2f} s)",
                   max(median(s) for s in bench.starts.values()) / read_s, START_RATIO, "{:.1f}")
     goals.at_most("database bytes per instance", bench.file_bytes, FILE_BYTES, "{:.0f}")
     return "\n\n".join([

@@ -223,10 +223,13 @@ static int split_line(const char *line, size_t len, struct resp_request *rq, str
     }
 }
 
+/* Ignores case. The prefix must not end in a letter, so that its last byte rules out most lines at little cost. */
 static bool starts_with(const char *text, const char *end, const char *prefix)
 {
     size_t len = strlen(prefix);
-    return (size_t)(end - text) >= len && strncasecmp(text, prefix, len) == 0;
+    if ((size_t)(end - text) < len || text[len - 1] != prefix[len - 1])
+        return false;
+    return strncasecmp(text, prefix, len) == 0;
 }
 
 /* Recognizes the request line of HTTP, such as "POST / HTTP/1.1", and its Host header. A web page chooses the path and

@@ -163,6 +163,8 @@ static uint64_t service_hash(const struct alert_table *table, const char *servic
 
 struct alert_group *alerts_find_group(const struct alert_table *table, const char *service)
 {
+    if (table->groups.len == 0) /* Each registration asks several times, and usually there is no alert. */
+        return NULL;
     return map_entry(map_first(&table->groups, service_hash(table, service)), offsetof(struct alert_group, node));
 }
 

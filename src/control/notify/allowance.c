@@ -30,6 +30,8 @@ void allowances_fini(struct allowances *all)
 
 struct allowance *allowance_of_instance(const struct allowances *all, const struct instance *i)
 {
+    if (all->by_subject.len == 0)
+        return NULL;
     MAP_FOR_EACH_HASH (struct allowance, a, &all->by_subject, node, subject_hash(all, NULL, i))
         if (a->instance == i)
             return a;
@@ -38,6 +40,8 @@ struct allowance *allowance_of_instance(const struct allowances *all, const stru
 
 struct allowance *allowance_of_service(const struct allowances *all, const char *service, enum allowance_kind kind)
 {
+    if (all->by_subject.len == 0)
+        return NULL;
     MAP_FOR_EACH_HASH (struct allowance, a, &all->by_subject, node, subject_hash(all, service, NULL))
         if (a->kind == kind && label_equal(a->service, service))
             return a;
