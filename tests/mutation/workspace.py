@@ -185,17 +185,19 @@ class Workspace:
                          ROLLCALL=str(binaries / "rollcall")):
             return None
         failure = re.search(r"^(?:FAILED|ERROR) (\S+\.py::[^\s\[@]+)", self.log.read_text(), re.MULTILINE)
+        if failure is None and re.search(r"^\d+ deselected in ", self.log.read_text(), re.MULTILINE):
+            return None  # All tests of the file are run only on request.
         if failure is None:
             sys.exit(f"mutate: the system tests did not run to their end; see {self.log}")
         return failure.group(1).rpartition("tests/system/")[2]
 
-    def failing_system_test(self, paths, unreliable):
+    def failing_system_test(self, path, unreliable):
         """Returns the ID of a system test that fails twice for the mutant and passes for the original code, or None.
 
         The IDs of tests that fail for another reason are added to the set `unreliable`, and are not run again."""
         prefix = "../source/tests/system/"
         while True:
-            arguments = ["-n", "4", "--dist", "loadgroup", *(prefix + path for path in paths)]
+            arguments = ["-n", "4", "--dist", "loadgroup", prefix + path]
             arguments += [f"--deselect={test}" for test in sorted(unreliable)]
             test = self.run_system_tests(arguments, self.build)
             if test is None:
