@@ -327,8 +327,10 @@ static int follow(struct consul_import *m, const struct module_settings *setting
     const struct consul_files *files = settings->files;
     const char *url = consul_config(settings->config)->import;
     if (url == NULL) {
-        stop(m);
+        if (m->source != NULL) /* Otherwise each reload would make the reconciler search all instances. */
+            stop(m);
         set_state(m, CONSUL_OFF);
+        buf_fini(&m->digest);
         if (m->deps.nodes != NULL)
             digest_write(settings->config, settings->config, &m->digest);
         m->has_listing = m->has_changes = false;
