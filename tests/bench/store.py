@@ -30,7 +30,7 @@ GROUP = 64
 SLICES = 3         # pairs of DNS measurements per round, without and with write load
 MARGIN_S = 0.2      # The write load starts this long before a measurement and ends this long after it.
 STARTS = 3         # starts measured after a clean shutdown, and again after kill -9
-START_RATIO = 3    # the goal for a start, relative to plain SQLite reading as many rows into memory
+START_RATIO = 1    # the goal for a start, relative to plain SQLite reading as many rows into memory
 FILE_BYTES = 400
 
 
