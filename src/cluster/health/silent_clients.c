@@ -46,11 +46,10 @@ void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64
     bool may_send_heard = nodes_may_use(liveness_node_list(s->deps->membership), FEATURE_PEER_HEARD);
     bool was_listening = s->is_listening;
     s->is_listening = lacks_etcd && !has_working_peer && may_send_heard;
-    bool keeps_verdicts = s->is_listening ? was_listening : !lacks_etcd;
-    if (!keeps_verdicts && s->clients.len > 0)
-        forget_clients(s);
     if (!s->is_listening)
         return;
+    if (!was_listening)
+        forget_clients(s);
     s->until_ms = s->deps->time->now_ms;
     s->settled_ms = s->until_ms + settling_ms;
     s->are_most_heard = s->heard.n > 0 && s->heard.n >= s->quiet.n;

@@ -38,8 +38,8 @@ struct silent_clients {
 /* Borrows `deps`. Returns 0 or ERR_NOMEM. Call silent_clients_fini in either case. */
 int silent_clients_init(struct silent_clients *s, const struct shared_health_deps *deps) MUST_CHECK;
 void silent_clients_fini(struct silent_clients *s);
-/* Starts a scan of the registry. When etcd is back, the verdicts last for another `settling_ms`, and CLIENT_LOST for a
- * lease longer, because the owner starts the lease over. */
+/* Starts a scan of the registry. When this node or a peer has etcd again, the verdicts last for another `settling_ms`,
+ * and CLIENT_LOST for a lease longer, because the owner starts the lease over. */
 void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64_t settling_ms);
 /* Notes a renewal that this node has refused, and tells the peers. Call it for each instance in each scan. */
 void silent_clients_update(struct silent_clients *s, struct instance *i);

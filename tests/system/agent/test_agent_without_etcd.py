@@ -8,6 +8,7 @@ from agent_process import server_list
 from agent_site import listener, port_of, put, served
 from cli_process import CliProcess
 from ports import free_port
+from tcp_proxy import TcpProxy
 from waiting import stays, wait_until
 
 
@@ -72,3 +73,26 @@ def test_only_the_instances_of_a_dead_host_leave(cluster, start_agent, tmp_path)
 
         live[0].signal(signal.SIGSTOP)
         wait_until(lambda: is_served("web", 2, 3, 4) and is_served("run", 2, 3), 30, "silence no longer counts")
+
+
+def test_a_dead_host_stays_out_at_a_node_whose_peer_regains_etcd_first(cluster, start_agent, tmp_path):
+    c = cluster(nodes=0)
+    host, port = c.etcd.endpoints.split(":")
+    with TcpProxy((host, int(port))) as early_link, TcpProxy((host, int(port))) as late_link:
+        early = c.add("early", options={"etcd.endpoints": early_link.address})
+        late = c.add("late", options={"etcd.endpoints": late_link.address})
+        agents = []
+        for address in ("127.0.0.2", "127.0.0.3", "127.0.0.4"):
+            put(tmp_path / address, "all.json", [{"name": "web", "port": 80}])
+            agents.append(start_agent(early, "--address", address, "--services", tmp_path / address))
+        c.wait_answer("web", ["127.0.0.2", "127.0.0.3", "127.0.0.4"])
+        early_link.block()
+        late_link.block()
+        for node in c.nodes:
+            wait_until(lambda: node.redis_unix().info("cluster")["fresh"] == 0, what="the node has lost etcd")
+        agents[0].signal(signal.SIGSTOP)
+        c.wait_answer("web", ["127.0.0.3", "127.0.0.4"], deadline=30)
+
+        early_link.unblock()
+        late.wait_log("event=relay_started")
+        stays(lambda: served(late, "web") == ["127.0.0.3", "127.0.0.4"], 2)
