@@ -207,6 +207,7 @@ def expire_certificates(site):
         for node in site.nodes:
             site.credentials.ca.issue(site.directory / node.name, f"IP:{node.address},IP:127.0.0.1", days,
                                       usage="serverAuth")
+    time.sleep(GROUP_WAIT_S)  # as in lose_each_server
     issue(0)
     restart_servers(site)
     time.sleep(FAULT_S + 10)
