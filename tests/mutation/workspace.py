@@ -185,7 +185,7 @@ class Workspace:
                          ROLLCALL=str(binaries / "rollcall")):
             return None
         failure = re.search(r"^(?:FAILED|ERROR) (\S+\.py::[^\s\[@]+)", self.log.read_text(), re.MULTILINE)
-        if failure is None and re.search(r"^\d+ deselected in ", self.log.read_text(), re.MULTILINE):
+        if failure is None and re.search(r"^(no tests ran|\d+ deselected) in ", self.log.read_text(), re.MULTILINE):
             return None  # All tests of the file are run only on request.
         if failure is None:
             sys.exit(f"mutate: the system tests did not run to their end; see {self.log}")
