@@ -15,6 +15,7 @@ import time
 CFLAGS = "-O0 -w"
 FILE_SIZE_LIMIT = 1 << 30
 SYSTEM_TESTS_TIMEOUT_S = 1800
+SYSTEM_WAIT_S = 30  # for each condition in a system test
 
 # A mutant may send packets or signals anywhere, so it runs in namespaces of its own. They end with the test.
 NAMESPACES = ["unshare", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
@@ -182,7 +183,7 @@ class Workspace:
         """Returns the ID of the first test that fails with the programs in `binaries`, or None if all pass."""
         command = isolation() + ["../source/tests/system/run", "-x", *arguments]
         if self.succeeds(command, SYSTEM_TESTS_TIMEOUT_S, ROLLCALLD=str(binaries / "rollcalld"),
-                         ROLLCALL=str(binaries / "rollcall")):
+                         ROLLCALL=str(binaries / "rollcall"), ROLLCALL_TEST_TIMEOUT_S=str(SYSTEM_WAIT_S)):
             return None
         failure = re.search(r"^(?:FAILED|ERROR) (\S+\.py::[^\s\[@]+)", self.log.read_text(), re.MULTILINE)
         if failure is None and re.search(r"^(no tests ran|\d+ deselected) in ", self.log.read_text(), re.MULTILINE):

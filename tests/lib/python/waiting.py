@@ -5,7 +5,8 @@ import signal
 import time
 import warnings
 
-TIMEOUT_S = 100.0  # A generous timeout tolerates a loaded machine and does not slow down passing tests.
+# A generous timeout tolerates a loaded machine and does not slow down passing tests. `make mutate` shortens it.
+TIMEOUT_S = float(os.environ.get("ROLLCALL_TEST_TIMEOUT_S", 100))
 
 
 def wait_until(condition, deadline=TIMEOUT_S, what=None):

@@ -154,6 +154,10 @@ def test_connections_follow_the_weights(site):
     light, heavy = site.backend(site.a, 8001, "WEIGHT", 3), site.backend(site.b, 8002, "WEIGHT", 7)
     site.start(light, heavy)
     assert 90 < site.shares(500)[light] < 210  # six standard deviations
+    rules = site.rules.run("nft", "list", "ruleset")
+    site.call("OVERRIDE", "web", 8001, "WEIGHT", 63)
+    wait_until(lambda: site.rules.run("nft", "list", "ruleset") != rules, what="the rules have the new weight")
+    assert 10 < site.shares(500)[heavy] < 90
 
 
 def test_ipv6_leads_only_to_instances_with_ipv6(site):
@@ -454,6 +458,16 @@ def test_a_server_that_has_lost_its_registry_or_settings_does_not_empty_the_rule
     site.rules.wait_for(WEB)
     assert site.request(DB, 5432) == db
     wait_until(lambda: site.rules.targets(DB) is None, what="the removed address loses its rules")
+
+
+def test_an_address_that_moves_to_another_service_during_a_restart_loses_its_targets(site):
+    site.start(site.backend(site.a, 8001))
+    site.server.stop()
+    site.server.write("rollcalld.conf", f"[service other]\nvirtual = {WEB}:80\n")
+    with site.router:
+        site.server.start()
+    wait_until(lambda: "virtual.other" in site.rules.run("nft", "list", "ruleset"))
+    assert site.rules.targets(WEB) == set()
 
 
 def test_a_scoped_token_follows_its_services_and_doctor_names_the_others(site, tmp_path):

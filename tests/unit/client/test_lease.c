@@ -109,6 +109,7 @@ static void test_failure_waits_for_the_next_renewal(void **state)
         assert_plan(&l, CHANGES, "");
         assert_plan(&l, RENEWAL, "failures register reports");
         assert_int_equal(succeed(&l, SEND_REGISTER), OUTCOME_MALFORMED);
+        assert_plan(&l, CHANGES, "");
     }
 }
 

@@ -231,6 +231,9 @@ static void only_canonical_reverse_names_parse(void **state)
         assert_int_equal(reverse_parse(exact, n.len, address), rows[i].len);
         assert_memory_equal(address, rows[i].address, rows[i].len);
         free(exact);
+        char text[REVERSE_TEXT_MAX];
+        if (rows[i].len > 0)
+            assert_string_equal(reverse_format(address, rows[i].len, text), rows[i].name);
     }
 }
 

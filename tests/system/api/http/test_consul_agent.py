@@ -45,6 +45,16 @@ class TestLikeConsul:
         put(s, f"agent/check/deregister/service:{name}:1".replace(" ", "%20"))
         assert checks(s) == {f"service:{name}:2": "passing"}
 
+    def test_maintenance_is_a_critical_check(self, server):
+        s = server()
+        assert register(s, "web", ID="w1") == 200
+        put(s, "agent/service/maintenance/w1?enable=true")
+        assert checks(s) == {"_service_maintenance:w1": "critical"}
+        put(s, "agent/service/maintenance/w1?enable=false")
+        assert checks(s) == {}
+        s.call("HOST", get(s, "agent/services")["w1"]["Address"], "DRAIN", "new disk")
+        assert checks(s, "Notes") == {"_service_maintenance:w1": "new disk"}
+
     def test_tags_with_symbols_are_in_dns(self, server):
         s, tags = server(), ["env=prod", "a:b", "v1+b", "a/b"]
         assert register(s, "web", Tags=tags) == register(s, "web", ID="untagged", Address="10.0.0.2") == 200
