@@ -10,6 +10,7 @@ from agent_site import put
 from certificates import write_secret
 from cli_process import CliProcess
 from resp_client import RespClient
+from listing import pairs
 from waiting import wait_until
 
 SERVER, A, B = (f"{hosts.NETWORK}{n}" for n in (1, 2, 3))
@@ -54,6 +55,8 @@ def test_the_drain_covers_only_this_host_and_outlasts_restarts(site, start_agent
         wait_until(lambda: site.ports("web", "passing") == [1, 2, 3, 5])
         assert site.cli(A, "app", "drain", "--self").stdout == "draining, safe to stop in 5s\n"
         assert site.ports("web", "maintenance") == [1, 3, 5] and site.ports("db", "passing") == [4]
+        with site.server.redis(password="admin-secret") as admin:
+            assert sorted(int(pairs(row)["port"]) for row in admin.execute_command("HOST", f"app@{A}")) == [1, 3, 5]
 
     agents[A].stop()
     site.server.restart()

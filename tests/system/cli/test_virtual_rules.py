@@ -258,6 +258,17 @@ def test_an_established_connection_survives_a_drain_but_is_reset_if_its_host_is_
         assert ask(connections[drained]) == drained
 
 
+def test_the_connections_to_all_instances_of_a_dead_host_are_reset(site):
+    dead = site.backend(site.b, 8002), site.backend(site.b, 8003)
+    site.start(*dead)
+    with site.connect() as one, site.connect() as two:
+        assert {ask(one), ask(two)} == set(dead)
+        site.hosts.cut(site.b.number)
+        site.call("HOST", site.b.address, "DRAIN")
+        for backend in dead:
+            site.rules.wait_log(f"reset the connections to {backend}")
+
+
 def test_an_established_connection_outlasts_the_last_virtual_address(site):
     backend = site.backend(site.a, 8001)
     site.start(backend)
