@@ -133,6 +133,16 @@ def test_only_a_crash_raises_an_alert(host, flavor):
         assert alerts(host.server, service) == (["crashed", "service_down"] if is_crash else []), EXITS[flavor][number]
 
 
+def test_a_starting_container_stays_starting_if_its_registration_changes(host):
+    web = host.engine.run("web", WEB, health="starting")
+    host.start_agent()
+    host.wait_state(web, "starting")
+    web.rename("renamed")
+    wait_until(lambda: host.listed(web)[0]["source"].startswith("container renamed on "))
+    host.catch_up()
+    assert host.listed(web)[0]["state"] == "starting"
+
+
 def test_restart_resolves_a_crash(host):
     web = host.engine.run("web", WEB)
     host.start_agent()

@@ -9,8 +9,8 @@ import hosts
 from agent_site import put
 from certificates import write_secret
 from cli_process import CliProcess
-from resp_client import RespClient
 from listing import pairs
+from resp_client import RespClient
 from waiting import wait_until
 
 SERVER, A, B = (f"{hosts.NETWORK}{n}" for n in (1, 2, 3))

@@ -11,9 +11,10 @@ import threading
 
 import pytest
 
-from certificates import Authority, tls_options
+import hosts
+from certificates import Authority, openssl, tls_options
 from dns_client import split_address
-from listing import pairs
+from listing import listed, pairs
 from rollcall_server import Server
 from waiting import TIMEOUT_S, wait_until
 
@@ -165,3 +166,18 @@ def test_checks_accept_the_old_servers_that_consul_accepts(server, ca, tmp_path,
         s.call("REGISTER", "old-library", *address.split(":"), *check)
         handshake_failure = b"\2\x28"
         assert not results.get(timeout=TIMEOUT_S).endswith(handshake_failure)
+
+
+def test_checks_with_a_ca_file_do_not_trust_the_system(server, ca, tmp_path):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    (tmp_path / "certs").mkdir()
+    system = Authority(tmp_path / "certs", "system")
+    openssl("rehash", tmp_path / "certs")
+    with_certs = ["unshare", "-m", "sh", "-c", 'mount --bind "$0" /etc/ssl/certs && exec "$@"', f"{tmp_path}/certs"]
+    s = server(options={"health.ca_file": ca.pem}, through=with_certs)
+    for name, issuer, state in (("ours", ca, "passing"), ("other", system, "critical")):
+        with tls_server(issuer.issue(tmp_path / name)) as (address, _):
+            s.call("REGISTER", name, *address.split(":"), "CHECK", "tls:// interval=1h timeout=20s fall=1")
+            wait_until(lambda: listed(s, name)[0]["state"] != "starting")
+            assert listed(s, name)[0]["state"] == state
