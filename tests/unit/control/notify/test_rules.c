@@ -289,6 +289,20 @@ static void losing_the_last_holder_of_a_check_tag_is_an_alert(void **state)
     expect_after(HOUR, "");
 }
 
+/* Only one tag of a service can wait for its holder to return. */
+static void two_tags_that_lose_their_holders_are_both_reported(void **state)
+{
+    start("a", "ttl 1d tag=primary");
+    start("b", "ttl 1d tag=primary");
+    start("c", "ttl 1d tag=leader");
+    start("d", "ttl 1d tag=leader");
+    report("a", CHECK_PASSING);
+    report("c", CHECK_PASSING);
+    dns_fixture_remove(&f.dns, "web", "a");
+    dns_fixture_remove(&f.dns, "web", "c");
+    expect_after(2 * MINUTE, "0 ops: shortage web/tag leader\n60 ops: shortage web/tag primary\n");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -308,6 +322,7 @@ int main(void)
         TEST(service_stays_down_while_its_only_instance_loops),
         TEST(min_instances_covers_clean_stops_and_absence),
         TEST(losing_the_last_holder_of_a_check_tag_is_an_alert),
+        TEST(two_tags_that_lose_their_holders_are_both_reported),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
