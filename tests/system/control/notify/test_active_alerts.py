@@ -88,7 +88,8 @@ def described(node):
 @pytest.mark.parametrize("is_cluster", [False, True])
 def test_a_restart_keeps_the_alerts_as_they_are(request, is_cluster):
     if is_cluster:
-        nodes = list(request.getfixturevalue("cluster")(nodes=2))
+        c = request.getfixturevalue("cluster")(nodes=0)
+        nodes = [c.add_leader("a"), c.add("b")]  # Without a leader, nobody would save the alerts.
     else:
         nodes = [request.getfixturevalue("server")(options={"store.type": "sqlite", "store.path": "{directory}/db"})]
     s = nodes[0]
@@ -105,6 +106,7 @@ def test_a_restart_keeps_the_alerts_as_they_are(request, is_cluster):
     before = described(s)
     assert [alert[:3] for alert in before if alert[1]] == [
         ("crashed", "gone", "a file"), ("critical", "new", "ttl 1h: no data"), ("critical", "old", "ttl 1h: disk full")]
+    wait_until(lambda: described(nodes[-1]) == before)
     for node in nodes:
         node.stop()
         node.start()

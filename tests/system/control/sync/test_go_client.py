@@ -66,7 +66,7 @@ def test_go_client_registrations_are_imported(server, registrar):
         wait_until(lambda: s.query_records("all.user_service.service.local", "A") == ["10.0.0.2"],
                    what="the killed client's lease expires")
         assert two.poll() is None
-        assert seen()[-1] == "delete user_service/a"
+        wait_until(lambda: seen()[-1] == "delete user_service/a", what="the other watcher sees that too")
 
 
 def test_go_client_discovers_exported_instances(server, registrar, tmp_path):
