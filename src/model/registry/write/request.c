@@ -100,8 +100,8 @@ int write_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
     struct entry *e = entry_lookup(r, ev->service, ev->id, 0);
     bool is_client_removal =
         ev->type == EVENT_DEREGISTER && !ev->u.deregister.is_imported && !ev->u.deregister.ends_hold;
-    bool is_from_consul = e != NULL && entry_is_registered(e) && spec_is_from_consul(e->pub.spec);
-    if (is_client_removal && is_from_consul) {
+    bool is_registered = e != NULL && entry_is_registered(e);
+    if (is_client_removal && is_registered && spec_is_from_consul(e->pub.spec)) {
         reply_error(r, out, ev->request, ERR_BADARG,
                     "instance \"%s\" is imported; deregister it in Consul, or drain it", e->pub.spec->id);
         return 0;

@@ -89,7 +89,7 @@ def described(node):
 def test_a_restart_keeps_the_alerts_as_they_are(request, is_cluster):
     if is_cluster:
         c = request.getfixturevalue("cluster")(nodes=0)
-        nodes = [c.add_leader("a"), c.add("b")]  # Without a leader, nobody would save the alerts.
+        nodes = [c.add_leader("a"), c.add("b")]  # Only a leader saves the alerts.
     else:
         nodes = [request.getfixturevalue("server")(options={"store.type": "sqlite", "store.path": "{directory}/db"})]
     s = nodes[0]
