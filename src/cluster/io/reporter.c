@@ -214,10 +214,10 @@ static void check_nodes(struct local_node *n)
         check_node(n, &node);
         n_forgotten++;
     }
-    if (n->reporter.has_counted && n_forgotten > n->reporter.n_forgotten) /* Its etcd member may go too. */
+    /* The node's etcd member may go too. A new process may have read its endpoints just before that. */
+    if (n_forgotten > n->reporter.n_forgotten)
         n->reporter.members_ms = n->time->mono_ms + REFRESH_MS;
     n->reporter.n_forgotten = n_forgotten;
-    n->reporter.has_counted = true;
 }
 
 const char *node_outage_reason(const struct cluster_status *status)

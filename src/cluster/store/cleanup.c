@@ -111,6 +111,8 @@ void cleanup_begin(struct cluster_store *s)
     if (s->ctx->options.compact_ms > 0)
         compact_if_due(s);
     retry_compaction_if_due(s);
+    if (s->cleanup.sweep_ms == 0) /* A node that has just started does not know yet whether its clock is wrong. */
+        s->cleanup.sweep_ms = s->ctx->now_ms + SWEEP_MS;
     if (context_due_or_schedule(s->ctx, s->cleanup.sweep_ms)) {
         uint64_t interval_ms = delete_expired_blocks(s);
         s->cleanup.sweep_ms = context_schedule_in(s->ctx, interval_ms);

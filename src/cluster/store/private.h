@@ -82,7 +82,7 @@ struct cleanup {
     int64_t compacted;      /* `compact_to` of the previous compaction. */
     uint64_t retry_ms;      /* When to repeat that compaction, or 0 unless it has failed. */
     uint64_t history_bytes; /* Estimated size of the revisions after `compact_to`. */
-    uint64_t sweep_ms;
+    uint64_t sweep_ms;      /* Time of the next scan for expired blocks, or 0 until this node has begun to lead. */
 };
 
 /* The directory that an audit reads next. */

@@ -22,13 +22,14 @@ class Cluster:
         self.n = nodes
 
     def start(self):
-        """Starts etcd and the nodes. Waits until the nodes know each other."""
+        """Starts etcd and the nodes. Waits until the nodes know each other and their leader."""
         self.etcd.start()
         for i in range(self.n):
             self.add(f"n{i}")
         for node in self.nodes:
             with node.redis_unix(password=self._token()) as client:
                 wait_until(lambda: client.info("cluster")["nodes"] >= self.n, what=f"{node.node} knows all nodes")
+                wait_until(lambda: client.info("cluster")["leader"], what=f"{node.node} knows the leader")
         return self
 
     def _token(self):

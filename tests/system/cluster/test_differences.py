@@ -112,6 +112,21 @@ def test_node_that_starts_with_a_wrong_clock_keeps_holds_and_silences(cluster, c
         wait_for_hold_and_silence(fast, service)
 
 
+def test_wrong_clock_that_leads_after_a_power_failure_deletes_no_hold(cluster, clock):
+    c = cluster(nodes=2)
+    hold_and_silence(c[0], "web")
+    wait_for_hold_and_silence(c[1], "web")
+    others = list(c)
+    for node in others:
+        node.stop()
+    c.add_leader("fast", env=clock(7200))
+    for node in others:
+        node.start()
+    wait_for_skew(c, "node fast is 7(199|200) s ahead")
+    for node in c:
+        wait_for_hold_and_silence(node, "web")
+
+
 def test_leader_follows_its_peers_when_its_clock_steps(cluster, clock):
     c = cluster(nodes=0)
     leader = c.add("leader", env=clock(-7200))
