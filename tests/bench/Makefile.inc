@@ -64,7 +64,8 @@ bench-cluster: rollcalld $(bench_tools)
 	$(bench_run) cluster fleet exchange
 
 bench-http: rollcalld $(bench_tools)
-	$(bench_run) web
+	$(srcdir)/tests/lib/peers "$(PEERS)" consul
+	ROLLCALL_TEST_PEERS="$(PEERS)" $(bench_run) web
 
 # Compares this tree with release 1.0.0, which is built in BASELINE with the same CFLAGS unless it is already there.
 BASELINE = $(abs_builddir)/baseline

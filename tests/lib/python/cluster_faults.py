@@ -398,8 +398,9 @@ def run(seed, seconds, *more, timeout=300, script=__file__):
 
 
 def run_script(script, seed, arguments, timeout):
-    """Runs one schedule in a subprocess and returns its result."""
-    command = [*hosts.PREFIX, sys.executable, "-B", os.path.realpath(script), "--seed", str(seed), *arguments]
+    """Runs one schedule in a subprocess and returns its result. The schedule ends if this process is killed."""
+    command = ["setpriv", "--pdeathsig", "KILL", *hosts.PREFIX, sys.executable, "-B", os.path.realpath(script),
+               "--seed", str(seed), *arguments]
     try:
         done = subprocess.run(command, capture_output=True, text=True, timeout=timeout, check=False)
     except subprocess.TimeoutExpired:
