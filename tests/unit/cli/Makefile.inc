@@ -4,6 +4,7 @@ unit_tests += \
 	tests/unit/cli/export/test_catalog \
 	tests/unit/cli/export/test_format \
 	tests/unit/cli/export/test_output \
+	tests/unit/cli/export/test_virtual \
 	tests/unit/cli/test_cluster_status \
 	tests/unit/cli/test_documents \
 	tests/unit/cli/test_text
@@ -13,6 +14,9 @@ tests_unit_cli_doctor_test_snippet_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_export_test_catalog_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_export_test_format_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_export_test_output_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
+tests_unit_cli_export_test_virtual_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
+tests_unit_cli_export_test_virtual_LDFLAGS = -Wl,--wrap=clock_mono_ms,--wrap=cli_fail,--wrap=client_call \
+	-Wl,--wrap=getifaddrs,--wrap=freeifaddrs,--wrap=file_read,--wrap=file_replace
 tests_unit_cli_test_cluster_status_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_test_documents_SOURCES = tests/unit/cli/test_documents.c $(source_file)
 tests_unit_cli_test_documents_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
