@@ -118,7 +118,9 @@ def reboot(site):
     host = site.rng.choice(site.applications)
     site.note(f"{host.address} shuts down")
     host.agent.stop(signal.SIGINT)
+    elsewhere = {name for instance in site.instances if instance.host is not host for name in instance.names}
     for instance in site.select(host=host):
+        site.allow(set(instance.names) - elsewhere, None, 0)  # The only instance is deregistered before it stops.
         site.allow(instance.names, instance.address, 0)  # A sample may resolve before the stop, and connect after it.
         instance.process.terminate()
     for instance in site.select(host=host):
