@@ -307,6 +307,16 @@ verify_resolver() { # NAME...
     done
 }
 
+# The README of release 1.0 replaced the host's name servers by hand.
+warn_without_own_servers() {
+    local each
+    for each in $(without_block $resolv_conf | awk '$1 == "nameserver" { print $2 }'); do
+        [[ " ${name_servers[*]} ${servers[*]} " == *" $each "* ]] || return 0
+    done
+    say "warning: this host has no name server besides rollcall, so other names fail too while rollcall is down." \
+        "Put your network's name servers below the marked lines of $resolv_conf, in place of rollcall's."
+}
+
 # ── commands ──
 
 undo_resolver() {
@@ -340,6 +350,7 @@ enable_resolver() {
     on_failure=:
     put "$resolver_verified" 644 <<<"$owner"
     remove_old_resolver
+    warn_without_own_servers
 }
 
 disable_resolver() {

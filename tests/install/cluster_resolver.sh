@@ -137,6 +137,7 @@ part_single() {
     heading "a single server"
     unchanged_by d succeeds on d rollcall resolver enable --dry-run
     succeeds on d rollcall resolver enable
+    fails prints warning on d rollcall resolver enable
     unchanged_by d succeeds on d rollcall resolver enable
     fails prints '^warning\|^error' on d rollcall doctor own
     reboot_d dhcpcd
@@ -155,6 +156,11 @@ part_single() {
     resolves_all $gateway
     succeeds on d rollcall resolver disable
     has_own_resolver $gateway
+
+    heading "a host whose name servers were replaced by hand"
+    succeeds on d sh -c 'echo nameserver 10.0.0.2 >/etc/resolv.conf'
+    succeeds on d env ROLLCALL_TLS_CA=/srv/ca.pem rollcall resolver enable -s 10.0.0.2:5380 --token-file /srv/token
+    printed 'no name server besides rollcall'
     destroy d
 }
 
