@@ -18,9 +18,12 @@ struct fixture {
     uint64_t now_ms;
 };
 
-static void ignore_status(const char *service, const struct instance_spec *registered, size_t check,
-                          const struct check_state *state)
+static unsigned n_status_changes;
+
+static void count_status(const char *service, const struct instance_spec *registered, size_t check,
+                         const struct check_state *state)
 {
+    n_status_changes++;
 }
 
 static void note_rejection(const struct source_instance *instance, const char *reason)
@@ -29,12 +32,13 @@ static void note_rejection(const struct source_instance *instance, const char *r
 }
 
 static const struct inventory_options options = {
-    .host_name = "app1", .on_status = ignore_status, .on_rejected = note_rejection};
+    .host_name = "app1", .on_status = count_status, .on_rejected = note_rejection};
 
 static int setup(void **state)
 {
     static struct fixture f;
     f = (struct fixture){.now_ms = 1000};
+    n_status_changes = 0;
     f.inventory = inventory_new(&options, f.now_ms);
     f.source = inventory_add_source(f.inventory);
     inventory_set_address(f.inventory, "10.0.0.1");
@@ -166,6 +170,7 @@ static void results_outlast_a_put_and_only_news_are_changes(void **state)
     assert_string_equal(only_item(f)->reports[0].output, "refused");
     run_probe(f, CHECK_CRITICAL, "refused");
     assert_int_equal(only_item(f)->reports[0].stated.status, CHECK_CRITICAL);
+    assert_int_equal(n_status_changes, 2);
 }
 
 static void a_removed_instance_is_not_probed(void **state)
@@ -201,9 +206,10 @@ static void health_that_becomes_unknown_is_critical(void **state)
 static void the_source_text_is_printable_and_marks_a_drain(void **state)
 {
     struct fixture *f = *state;
-    const struct source_instance in = {.origin = "file \xc3\xa4~\x7f\n.json", .is_draining = true};
+    const struct source_instance in = {.origin = "file \xc3\xa4~\x7f\n.json", .is_draining = true, .is_starting = true};
     assert_int_equal(put(f->source, "k", "10.0.0.2", NULL, in), 0);
     assert_true(only_item(f)->is_draining);
+    assert_true(only_item(f)->is_starting);
     assert_string_equal(attribute_text(only_item(f)->spec, ATTRIBUTE_SOURCE), "stopping file ??~??.json on app1");
 }
 
@@ -285,6 +291,58 @@ static void errors_are_reported_before_and_after_the_address_is_known(void **sta
     inventory_free(v);
 }
 
+static void a_failure_is_reported_with_its_kind_and_duration(void **state)
+{
+    struct fixture *f = *state;
+    assert_int_equal(put(f->source, "k", "10.0.0.2", "tcp://:80", plain), 0);
+    unsigned failing_s = 0;
+    run_probe(f, CHECK_CRITICAL, "connection refused");
+    while (failing_s < 10) {
+        manifest(f);
+        run_probe(f, CHECK_CRITICAL, "connection refused");
+        bool has_changed = inventory_has_changed(f->inventory);
+        const struct check_report *report = &only_item(f)->reports[0].stated;
+        assert_int_equal(report->failure, FAILURE_REFUSED);
+        assert_int_equal(report->public_len, strlen("connection refused"));
+        assert_true(report->is_provisional);
+        assert_int_equal(has_changed, report->failing_s != failing_s);
+        assert_true(f->now_ms < 60000);
+        failing_s = report->failing_s;
+    }
+}
+
+static void a_recovering_check_reports_the_mildest_failure(void **state)
+{
+    struct fixture *f = *state;
+    assert_int_equal(put(f->source, "k", "10.0.0.2", "tcp://:80 fall=1 rise=3", plain), 0);
+    run_probe(f, CHECK_PASSING, "connected");
+    run_probe(f, CHECK_CRITICAL, "connection refused");
+    run_probe(f, CHECK_PASSING, "connected");
+    assert_int_equal(only_item(f)->reports[0].stated.failure, FAILURE_TIMEOUT);
+    assert_false(only_item(f)->reports[0].stated.is_provisional);
+}
+
+static void a_rate_limited_tag_check_reports_nothing(void **state)
+{
+    struct fixture *f = *state;
+    const struct probe_result limited = {.status = CHECK_WARNING, .is_rate_limited = true, .summary = "HTTP 429"};
+    assert_int_equal(put(f->source, "k", "10.0.0.2", "http://:80/ tag=primary", plain), 0);
+    run_probe(f, CHECK_PASSING, "HTTP 200");
+    uint64_t probe = next_probe(f).probe;
+    inventory_done(f->inventory, probe, &limited, f->now_ms);
+    assert_int_equal(only_item(f)->reports[0].stated.status, CHECK_NONE);
+    assert_false(only_item(f)->awaits_result);
+}
+
+static void a_result_does_not_stand_in_for_the_health_of_the_source(void **state)
+{
+    struct fixture *f = *state;
+    assert_int_equal(put(f->source, "k", "10.0.0.2", "tcp://:80", (struct source_instance){.has_health = true}), 0);
+    run_probe(f, CHECK_PASSING, "connected");
+    assert_int_equal(only_item(f)->reports[0].stated.failure, FAILURE_NONE);
+    assert_true(only_item(f)->awaits_result);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -302,6 +360,10 @@ int main(void)
         cmocka_unit_test(only_the_oldest_crash_is_forgotten),
         TEST(ids_follow_the_address_of_the_host),
         cmocka_unit_test(errors_are_reported_before_and_after_the_address_is_known),
+        TEST(a_failure_is_reported_with_its_kind_and_duration),
+        TEST(a_recovering_check_reports_the_mildest_failure),
+        TEST(a_rate_limited_tag_check_reports_nothing),
+        TEST(a_result_does_not_stand_in_for_the_health_of_the_source),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

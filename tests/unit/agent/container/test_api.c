@@ -84,12 +84,13 @@ static void test_events(void **state)
         const char *type, *action, *id, *attributes;
         int expected, signal;
     } rows[] = {
+        {"container", "create", ID, "", API_CREATED, 0},
         {"container", "start", ID, "", API_STARTED, 0},
         {"container", "unpause", ID, "", API_STARTED, 0},
         {"container", "kill", ID, "'signal':'15'", API_SIGNALED, 15},
         {"container", "kill", ID, "'signal':'15','podId':''", API_SIGNALED, 0},
-        {"container", "die", ID, "'signal':'15'", API_EXITED, 0},
-        {"container", "died", ID, "", API_EXITED, 0},
+        {"container", "die", ID, "'signal':'15','exitCode':'255'", API_EXITED, 0},
+        {"container", "died", ID, "'exitCode':'255'", API_EXITED, 0},
         {"container", "health_status", ID, "", API_PROBED, 0},
         {"container", "health_status: healthy", ID, "'container':'ffffffffffff'", API_CHANGED, 0},
         {"network", "connect", "ffffffffffff", "'container':'" ID "'", API_CHANGED, 0},
@@ -107,6 +108,7 @@ static void test_events(void **state)
             assert_string_equal(event.id, ID);
             assert_int_equal(event.action, rows[i].expected);
             assert_int_equal(event.signal, rows[i].signal);
+            assert_int_equal(event.exit_status, event.action == API_EXITED ? 255 : 0);
             assert_true(event.time_s == 2.5);
         }
         json_decref(object);
@@ -126,6 +128,9 @@ static void test_state(void **state)
     assert_true(read_state("'Status':'paused'", "").is_running);
     assert_true(read_state("'Status':'stopping','Running':false", "").is_running);
     assert_false(read_state("'Status':'restarting','Running':true", "").is_running);
+    assert_true(read_state("'Status':'created'", "").is_waiting);
+    assert_false(read_state("'Status':'created','ExitCode':127", "").is_waiting);
+    assert_false(read_state("'Status':'exited'", "").is_waiting);
     assert_int_equal(read_state("'Health':{'Status':''}", "").health, CHECK_NONE);
     assert_int_equal(read_state("'Health':{'Status':'none'}", "").health, CHECK_NONE);
     assert_int_equal(read_state("'Health':{'Status':'healthy'}", "").health, CHECK_PASSING);
@@ -137,6 +142,7 @@ static void test_state(void **state)
     assert_int_equal(read_state("", "'StopSignal':'SIGWINCH'").stop_signal, 28);
     assert_int_equal(read_state("", "'StopSignal':'int'").stop_signal, 2);
     assert_int_equal(read_state("", "'StopSignal':'SIGRTMIN+3'").stop_signal, 37);
+    assert_int_equal(read_state("", "'StopSignal':'SIGRTMIN+31'").stop_signal, 34);
     assert_int_equal(read_state("", "'StopTimeout':null").stop_timeout_s, 10);
     assert_int_equal(read_state("", "'StopTimeout':0").stop_timeout_s, 0);
     assert_int_equal(read_state("", "'StopTimeout':-1").stop_timeout_s, 3600);
@@ -189,14 +195,82 @@ static void test_summary_against_the_inspection(void **state)
         {"'State':'paused','Status':'Up (Paused)'", "'Status':'paused','Health':{'Status':'healthy'}"},
         {"'State':'running','Status':'Up (healthy)'", "'Status':'running','Health':{'Status':'healthy'}"},
         {"'State':'running','Status':'Up (health: starting)'", "'Status':'running','Health':{'Status':'starting'}"},
+        {"'State':'running','Status':'Up (unhealthy)'", "'Status':'running','Health':{'Status':'unhealthy'}"},
     };
     for (size_t i = 0; i < N_OF(rows); i++) {
         json_t *summary = quoted_json("{%s}", rows[i].summary);
         for (size_t k = 0; k < N_OF(rows); k++) {
             struct api_state inspected = read_state(rows[k].inspected, "");
-            assert_int_equal(api_summary_contradicts(summary, &inspected), i != k);
+            bool is_starting_again = i == 3 && k == 4; /* The container is not served in either state. */
+            if (!is_starting_again)
+                assert_int_equal(api_summary_contradicts(summary, &inspected), i != k);
         }
         json_decref(summary);
+    }
+}
+
+static void test_time_until_the_healthcheck_decides(void **state)
+{
+    static const struct {
+        const char *settings;
+        uint32_t verdict_s;
+    } rows[] = {
+        {"", 4 * (30 + 30)},
+        {"'StartPeriod':0,'Interval':0,'Timeout':0,'Retries':0", 4 * (30 + 30)},
+        {"'StartPeriod':100e9,'Interval':5e9,'Timeout':2e9,'Retries':9", 100 + 10 * (5 + 2)},
+        {"'Interval':1e99", 86400},
+    };
+    for (size_t i = 0; i < N_OF(rows); i++) {
+        char config[128];
+        snprintf(config, sizeof(config), "'Healthcheck':{%s}", rows[i].settings);
+        assert_int_equal(read_state("'Health':{'Status':'starting'}", config).verdict_s, rows[i].verdict_s);
+        assert_int_equal(read_state("", config).verdict_s, 0);
+    }
+}
+
+static void test_restart_policies(void **state)
+{
+    static const char *const policies[] = {"always", "unless-stopped", "on-failure", "no"};
+    for (size_t i = 0; i < N_OF(policies); i++) {
+        json_t *container = quoted_json("{'HostConfig':{'RestartPolicy':{'Name':'%s'}}}", policies[i]);
+        assert_int_equal(api_read_state(container).restarts_always, i < 2);
+        json_decref(container);
+    }
+}
+
+static void test_restart_of_the_owner_of_a_network(void **state)
+{
+    static const struct {
+        const char *mode;
+        int started_s, restarted_s;
+    } rows[] = {{"bridge", 4, 0}, {"bridge", 5, 0}, {"bridge", 6, 6}, {"host", 6, 0}};
+    json_t *container = quoted_json("{'State':{'StartedAt':'1970-01-01T00:00:05Z'}}");
+    for (size_t i = 0; i < N_OF(rows); i++) {
+        json_t *owner = quoted_json("{'HostConfig':{'NetworkMode':'%s'},'State':{'StartedAt':'1970-01-01T00:00:0%dZ'}}",
+                                    rows[i].mode, rows[i].started_s);
+        assert_true(api_owner_restarted_s(container, owner) == rows[i].restarted_s);
+        json_decref(owner);
+    }
+    json_decref(container);
+}
+
+static void test_routable_networks(void **state)
+{
+#define UNMASQUERADED "'Options':{'com.docker.network.bridge.enable_ip_masquerade':'false'}"
+    static const struct {
+        const char *members;
+        bool is_routable;
+    } rows[] = {
+        {"'Driver':'macvlan'", true},
+        {"'Driver':'bridge'", false},
+        {"'Driver':'bridge'," UNMASQUERADED, true},
+        {"'Driver':'bridge','Internal':true," UNMASQUERADED, false},
+        {"'Driver':'bridge','Options':{'com.docker.network.bridge.gateway_mode_ipv4':'routed'}", true},
+    };
+    for (size_t i = 0; i < N_OF(rows); i++) {
+        json_t *network = quoted_json("{%s}", rows[i].members);
+        assert_int_equal(api_network_is_routable(network), rows[i].is_routable);
+        json_decref(network);
     }
 }
 
@@ -212,6 +286,10 @@ int main(void)
         cmocka_unit_test(test_start_time),
         cmocka_unit_test(test_summary_hash),
         cmocka_unit_test(test_summary_against_the_inspection),
+        cmocka_unit_test(test_time_until_the_healthcheck_decides),
+        cmocka_unit_test(test_restart_policies),
+        cmocka_unit_test(test_restart_of_the_owner_of_a_network),
+        cmocka_unit_test(test_routable_networks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

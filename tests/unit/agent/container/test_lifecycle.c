@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 
 #include <cmocka.h>
 
@@ -85,6 +86,12 @@ static void test_optional_port_that_stays_closed(void **state)
     assert_true(lifecycle_is_no_server(&l));
     lifecycle_probed(&l, PORT_OPEN, T0_MS + 60000);
     lifecycle_probed(&l, PORT_CLOSED, T0_MS + 60000);
+    assert_false(lifecycle_is_no_server(&l));
+
+    l = inspected(CHECK_PASSING);
+    l.is_port_optional = true;
+    lifecycle_probed(&l, PORT_CLOSED, T0_MS);
+    lifecycle_advance(&l, T0_MS + 60000);
     assert_false(lifecycle_is_no_server(&l));
 }
 
@@ -221,6 +228,39 @@ static void test_sigkill_under_podman_needs_a_recent_event(void **state)
     assert_false(lifecycle_is_crash(&l, 1, true, T0_MS));
 }
 
+static void test_healthcheck_cannot_vouch_after_a_restart_of_the_owner(void **state)
+{
+    struct container_lifecycle l = inspected(CHECK_PASSING);
+    struct api_state cut_off = l.state;
+    cut_off.owner_restarted_s = 200;
+    lifecycle_inspected(&l, &cut_off, true, T0_MS);
+    l.is_port_optional = true;
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_NONE);
+    lifecycle_probed(&l, PORT_CLOSED, T0_MS);
+    assert_non_null(strstr(lifecycle_verdict(&l).output, "restart this container too"));
+    assert_false(lifecycle_verdict(&l).is_starting);
+    assert_int_equal(lifecycle_next_probe_ms(&l), T0_MS + 50);
+    lifecycle_advance(&l, T0_MS + 60000);
+    assert_false(lifecycle_is_no_server(&l));
+    lifecycle_probed(&l, PORT_OPEN, T0_MS + 60000);
+    lifecycle_inspected(&l, &cut_off, true, T0_MS + 60000);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_PASSING);
+}
+
+static void test_several_ports_are_probed_despite_a_healthcheck(void **state)
+{
+    struct container_lifecycle l = inspected(CHECK_CRITICAL);
+    l.has_other_ports = true;
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_CRITICAL);
+    l.state.health = CHECK_PASSING;
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_NONE);
+    lifecycle_probed(&l, PORT_CLOSED, T0_MS);
+    assert_int_equal(lifecycle_verdict(&l).health, CHECK_PASSING);
+    assert_int_equal(lifecycle_next_probe_ms(&l), T0_MS + 50);
+    lifecycle_probed(&l, PORT_OPEN, T0_MS);
+    assert_int_equal(lifecycle_next_probe_ms(&l), LIFECYCLE_NEVER);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -236,6 +276,8 @@ int main(void)
         cmocka_unit_test(test_optional_port_that_stays_closed),
         cmocka_unit_test(test_stop_is_no_crash),
         cmocka_unit_test(test_sigkill_under_podman_needs_a_recent_event),
+        cmocka_unit_test(test_healthcheck_cannot_vouch_after_a_restart_of_the_owner),
+        cmocka_unit_test(test_several_ports_are_probed_despite_a_healthcheck),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

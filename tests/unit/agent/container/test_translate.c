@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "agent/container/registrator.h"
 #include "agent/container/translate.h"
 #include "agent/source.h"
 #include "tests/unit/agent/container/quoted_json.h"
@@ -31,6 +32,7 @@ struct row {
     const char *ports, *networks, *mode, *command, *image_labels;
     const char *guest_ports; /* The labeled container has these, and joins the network of the described one. */
     const char *host_address, *agent_networks;
+    bool is_routable_only; /* Of the networks, only those with the ID "nat" are not routable. */
     bool uses_compose;
     uint16_t open_port;
 };
@@ -74,6 +76,7 @@ static void check_row(const struct row *r)
     json_t *image = quoted_json("{'Config':{'Labels':{%s}}}", or_else(r->image_labels, ""));
     json_t *inherited = labels_of_image(image);
     json_t *agent_networks = quoted_json("{%s}", or_else(r->agent_networks, ""));
+    json_t *routable = r->is_routable_only ? quoted_json("{'nat':false}") : NULL;
     const struct translation_input in = {
         .container = r->guest_ports != NULL ? guest : owner,
         .owner = owner,
@@ -82,7 +85,8 @@ static void check_row(const struct row *r)
         .open_port = r->open_port,
         .agent = {.host_address = or_else(r->host_address, "192.0.2.1"),
                   .is_host_unknown = r->agent_networks != NULL && r->host_address == NULL,
-                  .networks = agent_networks},
+                  .networks = agent_networks,
+                  .routable = routable},
     };
     struct translation t;
     struct buf warnings, result;
@@ -101,7 +105,7 @@ static void check_row(const struct row *r)
     spec_unref(t.spec);
     buf_fini(&warnings);
     buf_fini(&result);
-    json_t *values[] = {owner, guest, image, inherited, agent_networks};
+    json_t *values[] = {owner, guest, image, inherited, agent_networks, routable};
     for (size_t i = 0; i < N_OF(values); i++)
         json_decref(values[i]);
 }
@@ -310,6 +314,7 @@ static void test_agent_in_a_container(void **state)
          .ports = ANY_8080,
          .labels = WEB_AND("address", "host"),
          .expected = "error: the agent runs in a container"},
+        {.agent_networks = "", .ports = LOOPBACK, .expected = "web 172.17.0.2 80"},
         {.agent_networks = "", .mode = "host", .expected = "error: the container uses the host's network"},
     };
     CHECK_ROWS(rows);
@@ -372,6 +377,90 @@ static void test_name_is_printable(void **state)
     json_decref(container);
 }
 
+static void test_routable_only(void **state)
+{
+#define NAT "'bridge':{'IPAddress':'172.17.0.2','NetworkID':'nat'}"
+    static const struct row rows[] = {
+        {.networks = NAT, .expected = "", .warning = "its bridge address 172.17.0.2 may lead to another container"},
+        {.networks = NAT, .ports = ANY_8080, .expected = "web HOST 8080"},
+        {.networks = NAT, .labels = WEB_AND("address", "container"), .expected = "web 172.17.0.2 80"},
+        {.networks = NAT, .labels = WEB_AND("network", "bridge"), .expected = "web 172.17.0.2 80"},
+        {.networks = NAT "," NETWORK("ingress", "10.0.0.5") "," NETWORK("none", "") "," NETWORK("lan", "10.1.0.2"),
+         .labels = WEB_AND("check", "tcp://"),
+         .expected = "web 10.1.0.2 80 (tcp://:80 at 172.17.0.2)"},
+    };
+    for (size_t i = 0; i < N_OF(rows); i++) {
+        struct row row = rows[i];
+        row.is_routable_only = true;
+        check_row(&row);
+    }
+}
+
+static void test_ports_to_probe(void **state)
+{
+    static const struct {
+        const char *labels, *ports;
+        size_t n_choices;
+        bool is_optional;
+    } rows[] = {
+        {WEB, "'80/tcp':null,'81/tcp':null,'53/udp':null", 2, true},
+        {WEB, ANY_8080 ",'81/tcp':null", 1, false},
+        {WEB_AND("port.admin", "81"), "'80/tcp':null,'81/tcp':null", 1, false},
+        {WEB_AND("check", "tcp://"), "'80/tcp':null", 1, false},
+        {WEB, "'53/udp':null", 0, false},
+        {WEB_AND("port", "0"), "'80/tcp':null", 0, false},
+        {WEB, NULL, PORT_CHOICES_MAX, true},
+    };
+    struct buf many = {0};
+    for (int port = 1; port <= PORT_CHOICES_MAX + 1; port++)
+        buf_printf(&many, "%s'%d/tcp':null", port > 1 ? "," : "", port);
+    for (size_t i = 0; i < N_OF(rows); i++) {
+        json_t *container = quoted_json("{'Id':'0123456789abcdef','Config':{'Labels':{%s}},'NetworkSettings':"
+                                        "{'Ports':{%s},'Networks':{" NETWORK("bridge", "172.17.0.2") "}}}",
+                                        rows[i].labels, or_else(rows[i].ports, buf_cstr(&many)));
+        const struct translation_input in = {.container = container, .owner = container, .agent.host_address = ""};
+        struct translation t;
+        struct buf warnings = {0};
+        assert_int_equal(container_translate(&in, &t, &warnings, NULL), 0);
+        assert_int_equal(t.choices.n, rows[i].n_choices);
+        assert_int_equal(t.choices.is_optional, rows[i].is_optional);
+        spec_unref(t.spec);
+        buf_fini(&warnings);
+        json_decref(container);
+    }
+    buf_fini(&many);
+}
+
+static void test_advice_for_users_of_registrator(void **state)
+{
+#define ADVICE(name, label) "registrator's SERVICE_" name " is ignored; set the label rollcall." label "\n"
+#define TWICE(text)         text text
+    static const struct {
+        const char *env, *labels, *expected;
+    } rows[] = {
+        {"'SERVICE_NAME=web\\nx'", "", ADVICE("NAME", "service=web")},
+        {"", "'SERVICE_80_TAGS':'a,b'", ADVICE("80_TAGS", "tags=a,b")},
+        {"'SERVICE_80_NAME=web','SERVICE_81_NAME=admin'", "",
+         ADVICE("80_NAME", "service=web and rollcall.port=80") ADVICE("81_NAME", "port.admin=81")},
+        {"'SERVICE_IGNORE=1','SERVICE_80_IGNORE=1'", "", ADVICE("IGNORE", "ignore=true")},
+        {"'SERVICE_CHECK_HTTP=/up'", "", ADVICE("CHECK_HTTP", "check=http:///up")},
+        {"'SERVICE_80_CHECK_TCP=true'", "", ADVICE("80_CHECK_TCP", "check=tcp://:80")},
+        {"'SERVICE_NAME=web'", WEB, ""},
+        {"'SERVICE_NAME=','SERVICE_PASSWORD=secret','SERVICE__NAME=web','SERVICE_80xNAME=web','NAME=web',1", "", ""},
+        {TWICE(TWICE(TWICE("'SERVICE_TAGS=a',"))) "'SERVICE_TAGS=b'", "",
+         TWICE(TWICE(TWICE(ADVICE("TAGS", "tags=a"))))},
+    };
+    for (size_t i = 0; i < N_OF(rows); i++) {
+        json_t *container = quoted_json("{'Config':{'Env':[%s],'Labels':{%s}}}", rows[i].env, rows[i].labels);
+        struct buf warnings = {0};
+        registrator_warn(container, &warnings);
+        assert_string_equal(buf_cstr(&warnings), rows[i].expected);
+        assert_int_equal(registrator_is_used(container), rows[i].expected[0] != '\0');
+        buf_fini(&warnings);
+        json_decref(container);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -386,6 +475,9 @@ int main(void)
         cmocka_unit_test(test_checks_reach_only_the_container),
         cmocka_unit_test(test_too_many_items),
         cmocka_unit_test(test_name_is_printable),
+        cmocka_unit_test(test_routable_only),
+        cmocka_unit_test(test_ports_to_probe),
+        cmocka_unit_test(test_advice_for_users_of_registrator),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

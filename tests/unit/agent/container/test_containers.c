@@ -1,0 +1,846 @@
+/* Tests what the inventory learns of containers, on virtual time. The engine, the probes, the inventory and the timers
+ * of the event loop are fakes. */
+#include <arpa/inet.h>
+#include <ifaddrs.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+#include "agent/container/io/containers.h"
+#include "agent/container/io/engine.h"
+#include "agent/container/io/port_probe.h"
+#include "base/io/clock.h"
+#include "base/minmax.h"
+#include "base/text/cstr.h"
+#include "tests/unit/agent/container/quoted_json.h"
+
+#define T0_MS 3600000 /* on both clocks */
+#define T0    "1970-01-01T01:00:00Z"
+#define LATER "1970-01-01T01:00:01Z"
+#define A     "aaaaaaaaaaaa"
+#define B     "bbbbbbbbbbbb"
+#define IMAGE "cccccccccccc"
+
+#define WEB           "'rollcall.service':'web'"
+#define THREE_PORTS   "'80/tcp':null,'443/tcp':null,'8080/tcp':null"
+#define ALWAYS        "'RestartPolicy':{'Name':'always'}"
+#define JOINS(owner)  "'NetworkMode':'container:" owner "'"
+#define INSPECT(id)   "/containers/" id "/json "
+#define INSPECT_IMAGE "/images/" IMAGE "/json "
+
+#define STARTING(port) "put container a 172.17.0.2:" #port " critical starting; "
+#define PASSING(port)  "put container a 172.17.0.2:" #port " passing starting; "
+#define CRASH          "container_crashed; crash a; "
+#define UNSEEN_CRASH(status)                                                                                           \
+    "put container a (exit status " #status ") " SOURCE_HOST_ADDRESS ":0 critical starting; " CRASH
+
+/* A member that is NULL has the value of the container A, which has WEB, exposes port 80, and runs since T0. */
+struct model {
+    const char *id, *status, *started, *health, *labels, *env, *ports, *networks, *host_config;
+    int exit_status;
+};
+
+struct engine_request {
+    struct engine_request_options o;
+    char path[ENGINE_PATH_MAX];
+    bool is_pending;
+};
+
+static struct fixture {
+    struct container_source *source;
+    struct containers_options options;
+    struct engine_link *engine;
+    uint64_t now_ms;
+    ev_timer *timers[4];
+    struct engine_request requests[4];
+    struct {
+        struct port_probe *probe;
+        uint16_t port;
+    } probes[4];
+    json_t *instances;   /* the description of what was last put, by key */
+    struct buf log;      /* the changes of the inventory, and the names of the logged events */
+    struct buf messages; /* the details of those events */
+    struct buf fetched, probed;
+    char probed_address[ADDRESS_TEXT_MAX];
+    bool has_ended_listing, may_lack_containers;
+
+    /* The world's behaviour. */
+    json_t *documents; /* by path */
+    bool is_slow, is_failing, is_in_container;
+    enum port_state ports[UINT16_MAX + 1]; /* PORT_UNKNOWN stands for PORT_CLOSED. */
+} f;
+
+/* ── fakes ── */
+
+int __wrap_access(const char *path, int mode);
+int __wrap_getifaddrs(struct ifaddrs **out);
+void __wrap_freeifaddrs(struct ifaddrs *all);
+
+int __wrap_access(const char *path, int mode)
+{
+    return f.is_in_container ? 0 : -1;
+}
+
+int __wrap_getifaddrs(struct ifaddrs **out)
+{
+    static struct sockaddr_in address = {.sin_family = AF_INET};
+    inet_pton(AF_INET, "172.17.0.9", &address.sin_addr);
+    *out = test_calloc(1, sizeof(**out));
+    (*out)->ifa_addr = (void *)&address;
+    return 0;
+}
+
+void __wrap_freeifaddrs(struct ifaddrs *all)
+{
+    test_free(all);
+}
+
+uint64_t clock_mono_ms(void)
+{
+    return f.now_ms;
+}
+
+uint64_t clock_wall_us(void)
+{
+    return f.now_ms * 1000;
+}
+
+void log_event(enum log_level level, const char *event, ...)
+{
+    buf_printf(&f.log, "%s; ", event);
+    va_list args;
+    va_start(args, event);
+    for (const char *key; (key = va_arg(args, const char *)) != NULL;)
+        buf_printf(&f.messages, "%s=%s ", key, va_arg(args, const char *));
+    va_end(args);
+}
+
+void ev_now_update(struct ev_loop *loop)
+{
+}
+
+/* While a timer is active, `at` is its deadline in milliseconds, and `active` is its position in f.timers, from 1. */
+void ev_timer_start(struct ev_loop *loop, ev_timer *timer)
+{
+    int i = 0;
+    while (f.timers[i] != NULL)
+        i++;
+    f.timers[i] = timer;
+    timer->active = i + 1;
+    timer->at = (double)f.now_ms + timer->at * 1000 + 0.5;
+}
+
+void ev_timer_stop(struct ev_loop *loop, ev_timer *timer)
+{
+    if (timer->active != 0)
+        f.timers[timer->active - 1] = NULL;
+    timer->active = 0;
+}
+
+int curl_loop_new(struct ev_loop *loop, long max_idle, curl_done_fn *done, void *arg, struct curl_loop **out)
+{
+    return 0;
+}
+
+void curl_loop_free(struct curl_loop *c)
+{
+}
+
+int engine_start(struct engine_link *engine, const struct engine_options *o, struct err *e)
+{
+    engine->o = *o;
+    f.engine = engine;
+    return 0;
+}
+
+void engine_stop(struct engine_link *engine)
+{
+}
+
+struct engine_request *engine_get(struct engine_link *engine, const struct engine_request_options *o)
+{
+    struct engine_request *r = f.requests;
+    while (r->is_pending)
+        r++;
+    *r = (struct engine_request){.o = *o, .is_pending = true};
+    CSTR_COPY(r->path, o->path);
+    buf_printf(&f.fetched, "%s ", o->path);
+    return r;
+}
+
+void engine_request_cancel(struct engine_request *r)
+{
+    if (r != NULL)
+        r->is_pending = false;
+}
+
+void engine_request_done(void *arg, CURL *easy, CURLcode code)
+{
+}
+
+void port_probe_start(struct port_probe *p, const char *address, uint16_t port, bool is_proxied)
+{
+    size_t i = 0;
+    while (f.probes[i].probe != NULL)
+        i++;
+    f.probes[i].probe = p;
+    f.probes[i].port = port;
+    p->is_active = true;
+    CSTR_COPY(f.probed_address, address);
+    buf_printf(&f.probed, "%u ", port);
+}
+
+void port_probe_cancel(struct port_probe *p)
+{
+    for (size_t i = 0; i < N_OF(f.probes); i++)
+        if (f.probes[i].probe == p)
+            f.probes[i].probe = NULL;
+    p->is_active = false;
+}
+
+struct source *inventory_add_source(struct inventory *inventory)
+{
+    return NULL;
+}
+
+int source_put(struct source *s, const char *key, const struct source_instance *i, size_t n, struct err *e)
+{
+    char address[ADDRESS_TEXT_MAX], text[512];
+    snprintf(text, sizeof(text), "%s %s:%u %s%s%s", i->origin, spec_address(i->spec, address), i->spec->port,
+             i->health == CHECK_PASSING ? "passing" : "critical", i->is_starting ? " starting" : "",
+             i->is_draining ? " draining" : "");
+    if (strcmp(object_text(f.instances, key), text) != 0)
+        buf_printf(&f.log, "put %s; ", text);
+    return json_object_set_new(f.instances, key, json_string(text));
+}
+
+void source_remove(struct source *s, const char *key)
+{
+    if (json_object_del(f.instances, key) == 0)
+        buf_printf(&f.log, "remove %c; ", key[0]);
+}
+
+void source_remove_crashed(struct source *s, const char *key)
+{
+    json_object_del(f.instances, key);
+    buf_printf(&f.log, "crash %c; ", key[0]);
+}
+
+const char *source_host_address(const struct source *s)
+{
+    return "192.0.2.1";
+}
+
+void source_begin_listing(struct source *s)
+{
+}
+
+void source_end_listing(struct source *s)
+{
+    f.has_ended_listing = true;
+}
+
+void source_set_may_lack_containers(struct source *s, bool may_lack)
+{
+    f.may_lack_containers = may_lack;
+}
+
+/* ── steps ── */
+
+#define assert_and_reset(buffer, expected)                                                                             \
+    do {                                                                                                               \
+        assert_string_equal(buf_cstr(buffer), expected);                                                               \
+        buf_reset(buffer);                                                                                             \
+    } while (0)
+
+#define assert_did(expected)     assert_and_reset(&f.log, expected)
+#define assert_fetched(expected) assert_and_reset(&f.fetched, expected)
+#define assert_probed(expected)  assert_and_reset(&f.probed, expected)
+#define assert_said(text)        assert_non_null(strstr(buf_cstr(&f.messages), text))
+#define DESCRIBE(...)            describe(&(struct model){__VA_ARGS__})
+
+static void respond(struct engine_request *r)
+{
+    const struct engine_request_options o = r->o;
+    json_t *document = json_deep_copy(json_object_get(f.documents, r->path));
+    long status = document != NULL ? 200 : 404;
+    r->is_pending = false;
+    if (f.is_failing)
+        status = 500;
+    if (status == 200)
+        o.on_object(o.arg, document);
+    json_decref(document);
+    o.on_done(o.arg, status, "some status");
+}
+
+/* Delivers one response, result of a probe, or timeout. Returns false if none is due. */
+static bool step(void)
+{
+    for (size_t i = 0; i < N_OF(f.timers); i++) {
+        struct port_probe *probe = f.probes[i].probe;
+        ev_timer *timer = f.timers[i];
+        if (f.requests[i].is_pending && !f.is_slow) {
+            respond(&f.requests[i]);
+        } else if (probe != NULL) {
+            enum port_state result = f.ports[f.probes[i].port];
+            port_probe_cancel(probe);
+            probe->done(probe, result != PORT_UNKNOWN ? result : PORT_CLOSED);
+        } else if (timer != NULL && (uint64_t)timer->at <= f.now_ms) {
+            ev_timer_stop(NULL, timer);
+            timer->cb(NULL, timer, EV_TIMER);
+        } else {
+            continue;
+        }
+        return true;
+    }
+    return false;
+}
+
+static void pass(uint64_t ms)
+{
+    uint64_t end_ms = f.now_ms + ms;
+    while (true) {
+        for (int n_steps = 0; step(); n_steps++)
+            assert_true(n_steps < 1000);
+        if (f.now_ms == end_ms)
+            return;
+        f.now_ms = end_ms;
+        for (size_t i = 0; i < N_OF(f.timers); i++)
+            if (f.timers[i] != NULL)
+                f.now_ms = MIN(f.now_ms, (uint64_t)f.timers[i]->at);
+    }
+}
+
+static const char *or_else(const char *value, const char *fallback)
+{
+    return value != NULL ? value : fallback;
+}
+
+/* Sets what the engine knows of a container. */
+static void describe(const struct model *m)
+{
+    const char *id = or_else(m->id, A);
+    const char *ports = or_else(m->ports, "'80/tcp':null");
+    json_t *container =
+        quoted_json("{'Id':'%s','Name':'/%c','Image':'" IMAGE "','HostConfig':{%s},"
+                    "'State':{'Status':'%s','StartedAt':'%s','ExitCode':%d,'Health':{'Status':'%s'}},"
+                    "'Config':{'Labels':{%s},'Env':[%s],'ExposedPorts':{%s}},"
+                    "'NetworkSettings':{'Ports':{%s},'Networks':{%s}}}",
+                    id, id[0], or_else(m->host_config, ""), or_else(m->status, "running"), or_else(m->started, T0),
+                    m->exit_status, or_else(m->health, ""), or_else(m->labels, WEB), or_else(m->env, ""), ports, ports,
+                    or_else(m->networks, "'bridge':{'IPAddress':'172.17.0.2','NetworkID':'n1'}"));
+    char path[ENGINE_PATH_MAX];
+    snprintf(path, sizeof(path), "/containers/%s/json", id);
+    json_object_set_new(f.documents, path, container);
+}
+
+static void list(void)
+{
+    const struct engine_options *o = &f.engine->o;
+    const char *path;
+    const json_t *container;
+    f.engine->n_listings++;
+    json_object_foreach (f.documents, path, container) {
+        if (!api_read_state(container).is_running)
+            continue;
+        json_t *summary = quoted_json("{'Id':'%s','State':'running'}", object_text(container, "Id"));
+        json_object_set(summary, "Labels", object_child(container, "Config", "Labels"));
+        json_object_set(summary, "NetworkSettings", json_object_get(container, "NetworkSettings"));
+        o->callbacks->on_summary(o->arg, f.engine, summary);
+        json_decref(summary);
+    }
+    f.engine->state = ENGINE_UP;
+    o->callbacks->on_listed(o->arg, f.engine);
+    pass(0);
+}
+
+/* Sends an event, which by default concerns A and has just happened. */
+static void notify(struct api_event event)
+{
+    event.id = or_else(event.id, A);
+    if (event.time_s == 0)
+        event.time_s = (double)f.now_ms / 1000;
+    f.engine->o.callbacks->on_event(f.engine->o.arg, f.engine, &event);
+    pass(0);
+}
+
+#define NOTIFY(...) notify((struct api_event){.action = __VA_ARGS__})
+
+static void lose_engine(void)
+{
+    f.engine->state = ENGINE_DOWN;
+    f.engine->o.callbacks->on_lost(f.engine->o.arg, f.engine);
+}
+
+static void start_source(void)
+{
+    assert_int_equal(containers_start(NULL, NULL, &f.options, &f.source, NULL), 0);
+    assert_true(f.may_lack_containers);
+}
+
+static void start(void)
+{
+    start_source();
+    list();
+}
+
+static int set_up(void **state)
+{
+    static const char *const engines[] = {"engine.sock"};
+    memset(&f, 0, sizeof(f));
+    f.options = (struct containers_options){.engines = engines, .n_engines = 1};
+    f.now_ms = T0_MS;
+    f.instances = json_object();
+    f.documents = quoted_json("{'/images/" IMAGE "/json':{}}");
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    containers_free(f.source);
+    json_decref(f.instances);
+    json_decref(f.documents);
+    struct buf *buffers[] = {&f.log, &f.messages, &f.fetched, &f.probed};
+    for (size_t i = 0; i < N_OF(buffers); i++)
+        buf_fini(buffers[i]);
+    return 0;
+}
+
+static void start_over(void)
+{
+    tear_down(NULL);
+    set_up(NULL);
+}
+
+/* ── ports ── */
+
+static void test_the_first_open_port_serves_until_a_better_one_opens(void **state)
+{
+    DESCRIBE(.ports = THREE_PORTS);
+    f.ports[443] = PORT_UNREACHABLE;
+    start();
+    assert_did(STARTING(80));
+    assert_probed("80 443 8080 ");
+    assert_string_equal(f.probed_address, "172.17.0.2");
+    assert_true(f.has_ended_listing && !f.may_lack_containers);
+    f.ports[443] = PORT_OPEN;
+    pass(100);
+    assert_did(STARTING(443) PASSING(443));
+    assert_probed("80 443 80 443 ");
+    pass(100);
+    assert_did("");
+    assert_probed("80 80 ");
+    f.ports[80] = PORT_OPEN;
+    pass(1000);
+    assert_did(PASSING(80));
+    assert_probed("80 ");
+}
+
+static void test_a_healthy_container_with_several_ports_waits_for_the_choice(void **state)
+{
+    DESCRIBE(.ports = THREE_PORTS, .health = "healthy");
+    f.ports[8080] = PORT_OPEN;
+    start();
+    pass(50);
+    assert_did(PASSING(8080));
+}
+
+static void test_a_container_without_a_port_is_served_at_once(void **state)
+{
+    DESCRIBE(.ports = "");
+    start();
+    assert_did(PASSING(0));
+    assert_probed("");
+}
+
+static void test_each_run_chooses_its_port_again(void **state)
+{
+    DESCRIBE(.ports = THREE_PORTS);
+    f.ports[443] = PORT_OPEN;
+    start();
+    pass(50);
+    f.ports[443] = PORT_CLOSED;
+    NOTIFY(API_EXITED); /* The container runs again by the time of the inspection. */
+    assert_did(PASSING(443) "remove a; " STARTING(80));
+}
+
+static void test_without_the_engine_only_the_main_port_counts(void **state)
+{
+    DESCRIBE(.ports = THREE_PORTS);
+    f.ports[443] = PORT_OPEN;
+    start();
+    pass(50);
+    assert_did(PASSING(443));
+    lose_engine();
+    f.ports[80] = PORT_OPEN;
+    f.ports[443] = PORT_CLOSED;
+    f.ports[8080] = PORT_OPEN;
+    buf_reset(&f.probed);
+    pass(50);
+    assert_probed("80 443 ");
+    assert_did(STARTING(443));
+    f.ports[443] = PORT_OPEN;
+    pass(50);
+    assert_did(PASSING(443));
+}
+
+static void test_an_unreachable_port_is_reported_unless_there_is_a_healthcheck(void **state)
+{
+    f.ports[80] = PORT_UNREACHABLE;
+    DESCRIBE(0);
+    start();
+    assert_did("container_unreachable; " PASSING(80));
+    DESCRIBE(.health = "healthy", .started = LATER);
+    NOTIFY(API_CHANGED);
+    assert_did("remove a; " PASSING(80));
+}
+
+static void test_a_container_that_never_listens_is_withdrawn_until_it_does(void **state)
+{
+    for (int crashes = 0; crashes <= 1; crashes++) {
+        DESCRIBE(0);
+        start();
+        pass(2 * START_ALLOWANCE_MS);
+        assert_did(STARTING(80) "container_warning; remove a; ");
+        assert_said("container=a reason=the container listens on none of its exposed ports");
+        if (crashes) {
+            DESCRIBE(.status = "exited", .exit_status = 3);
+            NOTIFY(API_EXITED, .exit_status = 3);
+            assert_did("put container a (exit status 3) 172.17.0.2:80 critical starting; " CRASH);
+        } else {
+            f.ports[80] = PORT_OPEN;
+            pass(5000);
+            assert_did("put container a 172.17.0.2:80 passing; ");
+        }
+        start_over();
+    }
+}
+
+/* Starts with B, which shows that "web" is a server, and then starts A, which does not listen. */
+static void start_beside_a_server(void)
+{
+    DESCRIBE(.id = B, .ports = "'81/tcp':null", .networks = "'bridge':{'IPAddress':'172.17.0.3'}");
+    f.ports[81] = PORT_OPEN;
+    start();
+    DESCRIBE(0);
+    NOTIFY(API_STARTED);
+    assert_did("put container b 172.17.0.3:81 passing starting; " STARTING(80));
+}
+
+static void test_a_replica_of_a_server_is_expected_to_listen(void **state)
+{
+    start_beside_a_server();
+    pass(START_ALLOWANCE_MS);
+    assert_string_equal(object_text(f.instances, A), "container a 172.17.0.2:80 critical");
+
+    start_over();
+    start_beside_a_server();
+    DESCRIBE(.status = "exited");
+    NOTIFY(API_EXITED);
+    assert_did(CRASH);
+}
+
+/* ── exits ── */
+
+static void test_a_clean_exit_is_a_crash_only_if_it_is_early_and_unexpected(void **state)
+{
+    static const struct {
+        const char *host_config, *expected;
+        uint64_t run_ms;
+        int exit_status;
+        bool is_podman;
+    } rows[] = {
+        {"", CRASH, 20000, 1, false},    {ALWAYS, CRASH, 20000, 1, false},        {"", "remove a; ", 0, 0, false},
+        {ALWAYS, CRASH, 9999, 0, false}, {ALWAYS, "remove a; ", 10000, 0, false}, {ALWAYS, "remove a; ", 0, 0, true},
+    };
+    for (size_t i = 0; i < N_OF(rows); i++) {
+        f.ports[80] = PORT_OPEN;
+        DESCRIBE(.host_config = rows[i].host_config);
+        start();
+        f.engine->version.is_podman = rows[i].is_podman;
+        pass(rows[i].run_ms);
+        assert_did(PASSING(80));
+        DESCRIBE(.host_config = rows[i].host_config, .status = "exited", .exit_status = rows[i].exit_status);
+        NOTIFY(API_EXITED, .exit_status = rows[i].exit_status);
+        assert_did(rows[i].expected);
+        start_over();
+    }
+}
+
+static void test_an_exit_before_the_inspection_is_reported_if_it_is_a_new_crash(void **state)
+{
+    static const struct {
+        struct api_event event;
+        int exit_status;
+        const char *expected;
+    } rows[] = {
+        {{.action = API_STARTED}, 255, UNSEEN_CRASH(255)},
+        {{.action = API_CREATED}, 1, UNSEEN_CRASH(1)},
+        {{.action = API_STARTED}, 0, ""},
+        {{.action = API_STARTED, .time_s = T0_MS / 1000 - 10}, 1, UNSEEN_CRASH(1)},
+        {{.action = API_STARTED, .time_s = T0_MS / 1000 - 11}, 1, ""},
+        {{.action = API_SIGNALED, .signal = API_SIGKILL}, 137, ""},
+    };
+    for (size_t i = 0; i < N_OF(rows); i++) {
+        start();
+        DESCRIBE(.status = "exited", .exit_status = rows[i].exit_status, .labels = WEB ",'rollcall.check':'tcp://'");
+        notify(rows[i].event);
+        assert_did(rows[i].expected);
+        start_over();
+    }
+}
+
+static void test_a_crash_is_reported_once_while_the_engine_waits_to_restart(void **state)
+{
+    start();
+    DESCRIBE(.status = "restarting", .host_config = ALWAYS);
+    NOTIFY(API_STARTED);
+    list();
+    assert_did(UNSEEN_CRASH(0));
+
+    DESCRIBE(.status = "restarting", .host_config = ALWAYS, .exit_status = 1, .labels = "'rollcall.service':''");
+    NOTIFY(API_STARTED);
+    NOTIFY(API_STARTED);
+    assert_did("container_rejected; ");
+    DESCRIBE(.status = "restarting", .host_config = ALWAYS, .exit_status = 1);
+    list();
+    assert_did("");
+}
+
+static void test_a_listing_finds_a_start_that_has_failed(void **state)
+{
+    start_source();
+    DESCRIBE(.status = "created");
+    NOTIFY(API_CREATED);
+    list();
+    assert_did("");
+    assert_true(f.has_ended_listing);
+    DESCRIBE(.status = "created", .exit_status = 127);
+    list();
+    assert_did(UNSEEN_CRASH(127));
+}
+
+static void test_a_signal_shows_that_an_early_exit_is_no_crash(void **state)
+{
+    start();
+    DESCRIBE(.status = "created");
+    NOTIFY(API_CREATED);
+    DESCRIBE(.status = "exited", .exit_status = 137);
+    NOTIFY(API_SIGNALED, .signal = API_SIGKILL);
+    assert_did("");
+}
+
+static void test_an_overtaken_inspection_counts_only_if_there_will_be_no_other(void **state)
+{
+    for (int is_auto_removed = 0; is_auto_removed <= 1; is_auto_removed++) {
+        start();
+        f.is_slow = true;
+        DESCRIBE(.host_config = is_auto_removed ? "'AutoRemove':true" : "");
+        NOTIFY(API_STARTED);
+        NOTIFY(API_EXITED, .exit_status = 2);
+        respond(&f.requests[0]);
+        respond(&f.requests[0]); /* for the image */
+        json_object_clear(f.documents);
+        f.is_slow = false;
+        pass(0);
+        assert_did(is_auto_removed ? UNSEEN_CRASH(2) : "");
+        start_over();
+    }
+}
+
+/* ── inspections ── */
+
+static void test_a_failed_inspection_is_repeated_with_backoff_and_logged_once(void **state)
+{
+    DESCRIBE(0);
+    f.is_failing = true;
+    start();
+    assert_did("");
+    pass(500 + 1000 + 2000 - 1);
+    assert_fetched(INSPECT(A) INSPECT(A) INSPECT(A));
+    assert_did("container_not_inspected; ");
+    f.is_failing = false;
+    pass(1);
+    assert_did(STARTING(80));
+}
+
+static void test_a_listing_repeats_no_inspection_that_is_under_way(void **state)
+{
+    DESCRIBE(0);
+    f.is_slow = true;
+    start();
+    list();
+    f.is_slow = false;
+    pass(0);
+    list();
+    assert_fetched(INSPECT(A) INSPECT_IMAGE);
+}
+
+static void test_a_listing_corrects_a_state_whose_event_was_lost(void **state)
+{
+    DESCRIBE(.status = "paused");
+    f.ports[80] = PORT_OPEN;
+    start();
+    DESCRIBE(0);
+    list();
+    assert_did(STARTING(80) PASSING(80));
+}
+
+static void test_only_a_sign_of_life_makes_an_unknown_container_known(void **state)
+{
+    start();
+    DESCRIBE(.ports = "");
+    NOTIFY(API_CHANGED);
+    NOTIFY(API_EXITED);
+    assert_fetched("");
+    NOTIFY(API_SIGNALED, .signal = API_SIGTERM);
+    assert_did("put container a 172.17.0.2:0 passing starting draining; ");
+}
+
+static void test_an_invalid_image_id_does_not_become_a_path(void **state)
+{
+    DESCRIBE(0);
+    json_object_set_new(json_object_get(f.documents, "/containers/" A "/json"), "Image", json_string("../info"));
+    start();
+    assert_fetched(INSPECT(A));
+}
+
+static void test_the_second_listing_finds_the_variables_of_registrator(void **state)
+{
+    DESCRIBE(.labels = "", .env = "'SERVICE_NAME=web'");
+    DESCRIBE(.id = B, .labels = "");
+    start();
+    assert_fetched("");
+    list();
+    assert_fetched(INSPECT(A) INSPECT(B));
+    list();
+    assert_fetched("");
+    assert_did("container_warning; ");
+    assert_string_equal(
+        buf_cstr(&f.messages),
+        "container=a reason=registrator's SERVICE_NAME is ignored; set the label rollcall.service=web ");
+}
+
+static void test_each_set_of_problems_is_logged_once(void **state)
+{
+    DESCRIBE(.labels = WEB ",'rollcall.weight':'x'");
+    start();
+    assert_true(f.has_ended_listing);
+    NOTIFY(API_CHANGED);
+    assert_did("container_rejected; ");
+    DESCRIBE(.labels = WEB ",'rollcall.port':'x'");
+    NOTIFY(API_CHANGED);
+    assert_did("container_rejected; ");
+}
+
+static void test_networks_are_looked_up_once_per_listing(void **state)
+{
+    f.options.routable_only = true;
+    f.options.image_labels = true;
+    DESCRIBE(.networks = "'x':{'NetworkID':'../info'},'y':{},'bridge':{'IPAddress':'172.17.0.2','NetworkID':'n1'}");
+    start();
+    pass(500);
+    assert_did("container_not_inspected; ");
+    assert_said("the engine does not know one of its networks");
+    buf_reset(&f.fetched);
+
+    json_object_set_new(f.documents, "/networks/n1", quoted_json("{'Driver':'bridge'}"));
+    NOTIFY(API_CHANGED);
+    NOTIFY(API_CHANGED);
+    assert_fetched(INSPECT(A) "/networks/n1 " INSPECT(A));
+    assert_did("container_warning; ");
+    json_object_set_new(f.documents, "/networks/n1", quoted_json("{'Driver':'macvlan'}"));
+    list();
+    assert_did(STARTING(80));
+}
+
+static void test_an_agent_in_a_container_first_looks_for_its_own(void **state)
+{
+    f.is_in_container = true;
+    DESCRIBE(0);
+    start();
+    assert_fetched("");
+    list();
+    assert_did(STARTING(80));
+}
+
+/* ── shared networks ── */
+
+static void test_the_restart_of_its_owner_cuts_a_container_off(void **state)
+{
+    static const struct {
+        const char *own_ports;
+        bool is_podman;
+        enum port_state port;
+        const char *expected;
+    } rows[] = {
+        {"'80/tcp':null", false, PORT_UNREACHABLE, "put container a 172.17.0.2:80 critical; "},
+        {"'80/tcp':null", false, PORT_OPEN, ""},
+        {"", false, PORT_OPEN, "put container a 172.17.0.2:80 critical; "},
+        {"", true, PORT_OPEN, ""},
+    };
+    for (size_t i = 0; i < N_OF(rows); i++) {
+        f.ports[80] = PORT_OPEN;
+        DESCRIBE(.id = B, .labels = "");
+        DESCRIBE(.host_config = JOINS(B), .ports = rows[i].own_ports, .networks = "");
+        start();
+        assert_probed("80 ");
+        assert_did(PASSING(80));
+        f.engine->version.is_podman = rows[i].is_podman;
+        f.ports[80] = rows[i].port;
+        DESCRIBE(.id = B, .labels = "", .started = LATER);
+        NOTIFY(API_STARTED, .id = B);
+        pass(100);
+        assert_did(rows[i].expected);
+        DESCRIBE(.id = B, .labels = "", .status = "exited");
+        NOTIFY(API_EXITED, .id = B);
+        assert_did("container_rejected; remove a; ");
+        start_over();
+    }
+}
+
+static void test_a_cycle_of_owners_ends(void **state)
+{
+    f.options.image_labels = true;
+    DESCRIBE(.host_config = JOINS(A));
+    start();
+    assert_fetched(INSPECT(A) INSPECT(A) INSPECT(A) INSPECT(A) INSPECT(A));
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(test_the_first_open_port_serves_until_a_better_one_opens),
+        TEST(test_a_healthy_container_with_several_ports_waits_for_the_choice),
+        TEST(test_a_container_without_a_port_is_served_at_once),
+        TEST(test_each_run_chooses_its_port_again),
+        TEST(test_without_the_engine_only_the_main_port_counts),
+        TEST(test_an_unreachable_port_is_reported_unless_there_is_a_healthcheck),
+        TEST(test_a_container_that_never_listens_is_withdrawn_until_it_does),
+        TEST(test_a_replica_of_a_server_is_expected_to_listen),
+        TEST(test_a_clean_exit_is_a_crash_only_if_it_is_early_and_unexpected),
+        TEST(test_an_exit_before_the_inspection_is_reported_if_it_is_a_new_crash),
+        TEST(test_a_crash_is_reported_once_while_the_engine_waits_to_restart),
+        TEST(test_a_listing_finds_a_start_that_has_failed),
+        TEST(test_a_signal_shows_that_an_early_exit_is_no_crash),
+        TEST(test_an_overtaken_inspection_counts_only_if_there_will_be_no_other),
+        TEST(test_a_failed_inspection_is_repeated_with_backoff_and_logged_once),
+        TEST(test_a_listing_repeats_no_inspection_that_is_under_way),
+        TEST(test_a_listing_corrects_a_state_whose_event_was_lost),
+        TEST(test_only_a_sign_of_life_makes_an_unknown_container_known),
+        TEST(test_an_invalid_image_id_does_not_become_a_path),
+        TEST(test_the_second_listing_finds_the_variables_of_registrator),
+        TEST(test_each_set_of_problems_is_logged_once),
+        TEST(test_networks_are_looked_up_once_per_listing),
+        TEST(test_an_agent_in_a_container_first_looks_for_its_own),
+        TEST(test_the_restart_of_its_owner_cuts_a_container_off),
+        TEST(test_a_cycle_of_owners_ends),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
