@@ -76,6 +76,23 @@ def test_an_invalid_file_keeps_its_last_valid_contents_even_across_a_restart(ser
     assert (tmp_path / "state/other.json").exists()
 
 
+def test_saved_copies_are_private_and_a_problem_with_them_does_no_harm(server, start_agent, files, tmp_path):
+    s = server()
+    copies = tmp_path / "state/valid-services"
+    (copies / "blocked.json").mkdir(parents=True)
+    put(copies, "broken.json", "{")
+    put(files, "broken.json", "{")
+    put(files, "blocked.json", {**WEB, "name": "blocked"})
+    put(files, "web.json", WEB)
+    agent = start_agent(s, env={"STATE_DIRECTORY": str(tmp_path / "state")})
+    wait_states(s, "web", "passing")
+    wait_states(s, "blocked", "passing")
+    [line] = agent.wait_log("event=state_not_saved")
+    assert "blocked.json" in line
+    assert (copies / "web.json").stat().st_mode & 0o777 == 0o600
+    assert not (copies / "broken.json").exists()
+
+
 def test_the_first_of_two_files_defines_an_instance(server, start_agent, files):
     s = server()
     put(files, "a.json", {**WEB, "id": "x"})

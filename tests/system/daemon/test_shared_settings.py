@@ -175,6 +175,8 @@ def test_anonymous_rights_neither_lock_out_nor_open_by_accident(server, tmp_path
     wait_until(lambda: alerts(s) == ["degraded"])
     apply(s, "[access]\nanonymous = write=web\n", "--force", *token)
     assert may_write()
+    apply(s, "[access]\nanonymous =\n", *token)
+    assert not may_write()
 
 
 def test_settings_are_in_effect_from_the_start(server):

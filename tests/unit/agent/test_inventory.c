@@ -243,6 +243,8 @@ static void a_crash_is_listed_until_the_instance_returns(void **state)
     source_remove_crashed(f->source, "unknown");
     assert_int_equal(manifest(f)->n, 0);
     assert_true(manifest_crashes_contain(&f->manifest->crashes, key));
+    const struct manifest_crash *crash = &manifest(f)->crashes.ring[0];
+    assert_int_equal(manifest_key(crash->service, crash->spec->id), key);
     assert_int_equal(put(f->source, "k", "10.0.0.2", NULL, plain), 0);
     assert_false(manifest_crashes_contain(&manifest(f)->crashes, key));
 }

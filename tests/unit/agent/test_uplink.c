@@ -444,7 +444,7 @@ static void test_an_instance_is_registered_renewed_and_removed(void **state)
 
 static void test_each_change_of_a_report_is_sent_at_once(void **state)
 {
-    struct wanted w = {.checks = {CHECK, CHECK "1"}, .reports = {{CHECK_PASSING}}};
+    struct wanted w = {.checks = {CHECK, CHECK "1"}, .reports = {{.status = CHECK_PASSING}}};
     start_empty();
     submit(&w);
     submit(&w);
@@ -472,7 +472,7 @@ static void test_each_change_of_a_report_is_sent_at_once(void **state)
 
 static void test_a_starting_instance_reports_a_failure_only_to_replace_a_result(void **state)
 {
-    struct wanted w = {.checks = {CHECK}, .reports = {{CHECK_CRITICAL}}, .is_starting = true};
+    struct wanted w = {.checks = {CHECK}, .reports = {{.status = CHECK_CRITICAL}}, .is_starting = true};
     start_empty();
     submit(&w);
     w.n_tags = 1;
@@ -496,8 +496,9 @@ static void test_a_starting_instance_reports_a_failure_only_to_replace_a_result(
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         start_over();
         start_empty();
-        SUBMIT(.checks = {rows[i].first_check}, .reports = {{CHECK_CRITICAL}}, .is_starting = true);
-        SUBMIT(.checks = {rows[i].second_check}, .reports = {{CHECK_CRITICAL}}, .is_starting = rows[i].is_starting);
+        SUBMIT(.checks = {rows[i].first_check}, .reports = {{.status = CHECK_CRITICAL}}, .is_starting = true);
+        SUBMIT(.checks = {rows[i].second_check}, .reports = {{.status = CHECK_CRITICAL}},
+               .is_starting = rows[i].is_starting);
         assert_did(rows[i].expected);
     }
 }
@@ -651,7 +652,7 @@ static void test_a_doubtful_leftover_waits_for_a_new_result(void **state)
         start();
         SUBMIT(.checks = {CHECK}, .awaits_result = true);
         assert_did(rows[i].before_result);
-        SUBMIT(.checks = {CHECK}, .reports = {{CHECK_PASSING}});
+        SUBMIT(.checks = {CHECK}, .reports = {{.status = CHECK_PASSING}});
         assert_did(rows[i].after_result);
         SUBMIT(.checks = {CHECK}, .awaits_result = true);
         pass(LEASES_RENEW_MS);
@@ -672,7 +673,7 @@ static void test_a_leftover_gets_no_second_start_allowance(void **state)
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         leave_behind("a", rows[i].fields);
         start();
-        SUBMIT(.checks = {CHECK}, .reports = {{CHECK_CRITICAL}}, .is_starting = true);
+        SUBMIT(.checks = {CHECK}, .reports = {{.status = CHECK_CRITICAL}}, .is_starting = true);
         assert_did(rows[i].expected);
         start_over();
     }

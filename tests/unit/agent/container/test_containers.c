@@ -16,6 +16,7 @@
 #include "base/io/clock.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "model/registry/check.h"
 #include "tests/unit/agent/container/quoted_json.h"
 
 #define T0_MS 3600000 /* on both clocks */
@@ -210,9 +211,9 @@ struct source *inventory_add_source(struct inventory *inventory)
 int source_put(struct source *s, const char *key, const struct source_instance *i, size_t n, struct err *e)
 {
     char address[ADDRESS_TEXT_MAX], text[512];
+    assert_string_equal(i->service, "web");
     snprintf(text, sizeof(text), "%s %s:%u %s%s%s", i->origin, spec_address(i->spec, address), i->spec->port,
-             i->health == CHECK_PASSING ? "passing" : "critical", i->is_starting ? " starting" : "",
-             i->is_draining ? " draining" : "");
+             check_status_name(i->health), i->is_starting ? " starting" : "", i->is_draining ? " draining" : "");
     if (strcmp(object_text(f.instances, key), text) != 0)
         buf_printf(&f.log, "put %s; ", text);
     return json_object_set_new(f.instances, key, json_string(text));
@@ -587,7 +588,8 @@ static void test_an_exit_before_the_inspection_is_reported_if_it_is_a_new_crash(
     };
     for (size_t i = 0; i < N_OF(rows); i++) {
         start();
-        DESCRIBE(.status = "exited", .exit_status = rows[i].exit_status, .labels = WEB ",'rollcall.check':'tcp://'");
+        DESCRIBE(.status = "exited", .exit_status = rows[i].exit_status,
+                 .labels = WEB ",'rollcall.tags':'a','rollcall.check':'tcp://'");
         notify(rows[i].event);
         assert_did(rows[i].expected);
         start_over();
@@ -608,6 +610,14 @@ static void test_a_crash_is_reported_once_while_the_engine_waits_to_restart(void
     assert_did("container_rejected; ");
     DESCRIBE(.status = "restarting", .host_config = ALWAYS, .exit_status = 1);
     list();
+    assert_did("");
+}
+
+static void test_the_crash_of_an_ignored_container_is_not_reported(void **state)
+{
+    start();
+    DESCRIBE(.status = "exited", .exit_status = 1, .labels = WEB ",'rollcall.ignore':'true'");
+    NOTIFY(API_STARTED);
     assert_did("");
 }
 
@@ -737,6 +747,17 @@ static void test_each_set_of_problems_is_logged_once(void **state)
     assert_did("container_rejected; ");
 }
 
+static void test_two_compose_projects_with_one_service_are_reported(void **state)
+{
+#define PROJECT(name)                                                                                                  \
+    "'com.docker.compose.project':'" name "','com.docker.compose.service':'web','com.docker.compose.oneoff':'False'"
+    f.options.compose = true;
+    DESCRIBE(.labels = PROJECT("shop"));
+    DESCRIBE(.id = B, .labels = PROJECT("blog"));
+    start();
+    assert_non_null(strstr(buf_cstr(&f.log), "projects_share_service"));
+}
+
 static void test_networks_are_looked_up_once_per_listing(void **state)
 {
     f.options.routable_only = true;
@@ -827,6 +848,7 @@ int main(void)
         TEST(test_a_clean_exit_is_a_crash_only_if_it_is_early_and_unexpected),
         TEST(test_an_exit_before_the_inspection_is_reported_if_it_is_a_new_crash),
         TEST(test_a_crash_is_reported_once_while_the_engine_waits_to_restart),
+        TEST(test_the_crash_of_an_ignored_container_is_not_reported),
         TEST(test_a_listing_finds_a_start_that_has_failed),
         TEST(test_a_signal_shows_that_an_early_exit_is_no_crash),
         TEST(test_an_overtaken_inspection_counts_only_if_there_will_be_no_other),
@@ -837,6 +859,7 @@ int main(void)
         TEST(test_an_invalid_image_id_does_not_become_a_path),
         TEST(test_the_second_listing_finds_the_variables_of_registrator),
         TEST(test_each_set_of_problems_is_logged_once),
+        TEST(test_two_compose_projects_with_one_service_are_reported),
         TEST(test_networks_are_looked_up_once_per_listing),
         TEST(test_an_agent_in_a_container_first_looks_for_its_own),
         TEST(test_the_restart_of_its_owner_cuts_a_container_off),
