@@ -17,3 +17,9 @@ EXTRA_DIST += tests/lib/c/config_text.h tests/lib/c/sample_result.h tests/lib/fa
 heap = tests/lib/c/heap.c tests/lib/c/heap.h
 WRAP_HEAP = $(AM_LDFLAGS) -Wl,--wrap=malloc -Wl,--wrap=calloc -Wl,--wrap=realloc -Wl,--wrap=strdup \
 	-Wl,--wrap=strndup -Wl,--wrap=posix_memalign -Wl,--wrap=free
+
+# To run the client on a virtual network, add $(client_network) to _SOURCES and set _LDFLAGS to $(WRAP_CLIENT_NETWORK).
+client_network = tests/lib/fakes/client_network.c tests/lib/fakes/client_network.h
+WRAP_CLIENT_NETWORK = $(AM_LDFLAGS) -Wl,--wrap=clock_mono_ms,--wrap=getaddrinfo,--wrap=freeaddrinfo,--wrap=socket \
+	-Wl,--wrap=connect,--wrap=close,--wrap=getsockopt,--wrap=setsockopt,--wrap=getsockname,--wrap=getpeername \
+	-Wl,--wrap=poll,--wrap=__poll_chk

@@ -9,9 +9,11 @@
 #include <cmocka.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -20,10 +22,14 @@
 
 static char directory[] = "/tmp/rollcall-test-XXXXXX";
 static bool is_disk_broken;
+static bool had_hidden_file; /* in the directory "sub", at the latest fsync */
 
 int __wrap_fsync(int fd);
 int __wrap_fsync(int fd)
 {
+    glob_t found = {0};
+    had_hidden_file = glob("sub/.[!.]*", 0, NULL, &found) == 0;
+    globfree(&found);
     if (!is_disk_broken)
         return 0;
     errno = EIO;
@@ -147,6 +153,59 @@ static void failed_replacement_changes_nothing(void **state)
     is_disk_broken = false;
 }
 
+static void missing_file_or_directory_is_the_reason(void **state)
+{
+    char text[8] = "old";
+    assert_int_equal(file_read_start("missing", 0, text, sizeof(text)), ERR_IO);
+    assert_int_equal(errno, ENOENT);
+    assert_string_equal(text, "");
+    assert_int_equal(file_replace("missing/file", "new", 3, 0600, FILE_NO_SYNC), ERR_IO);
+    assert_int_equal(errno, ENOENT);
+}
+
+static void short_write_is_reported_as_a_full_disk(void **state)
+{
+    struct rlimit usual;
+    put("old");
+    assert_int_equal(getrlimit(RLIMIT_FSIZE, &usual), 0);
+    assert_int_equal(setrlimit(RLIMIT_FSIZE, &(struct rlimit){.rlim_cur = 2, .rlim_max = usual.rlim_max}), 0);
+    errno = 0;
+    int rc = file_replace("file", "new", 3, 0600, FILE_NO_SYNC);
+    int error = errno;
+    assert_int_equal(setrlimit(RLIMIT_FSIZE, &usual), 0);
+    assert_int_equal(rc, ERR_IO);
+    assert_int_equal(error, ENOSPC);
+    assert_contents("file", "old");
+}
+
+/* Another directory could be on another file system, or forbidden. */
+static void temporary_file_is_hidden_beside_the_file(void **state)
+{
+    assert_int_equal(mkdir("sub", 0700), 0);
+    assert_int_equal(file_replace("sub/file", "new", 3, 0600, FILE_SYNC), 0);
+    assert_true(had_hidden_file);
+    assert_int_equal(unlink("sub/file"), 0);
+    assert_int_equal(rmdir("sub"), 0);
+}
+
+static int lowest_free_descriptor(void)
+{
+    int fd = open(".", O_RDONLY);
+    close(fd);
+    return fd;
+}
+
+static void no_descriptor_stays_open(void **state)
+{
+    struct buf text = {0};
+    int fd = lowest_free_descriptor();
+    put("text");
+    assert_contents("file", "text");
+    assert_int_equal(file_read("file", &text), 0);
+    assert_int_equal(lowest_free_descriptor(), fd);
+    buf_fini(&text);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -156,6 +215,10 @@ int main(void)
         cmocka_unit_test(line_does_not_wait_for_the_end_of_a_pipe),
         cmocka_unit_test(link_is_replaced_and_umask_applies),
         cmocka_unit_test(failed_replacement_changes_nothing),
+        cmocka_unit_test(missing_file_or_directory_is_the_reason),
+        cmocka_unit_test(short_write_is_reported_as_a_full_disk),
+        cmocka_unit_test(temporary_file_is_hidden_beside_the_file),
+        cmocka_unit_test(no_descriptor_stays_open),
     };
     return cmocka_run_group_tests_name("file", tests, set_up, tear_down);
 }

@@ -7,6 +7,7 @@ unit_tests += \
 	tests/unit/cli/export/test_virtual \
 	tests/unit/cli/test_cluster_status \
 	tests/unit/cli/test_documents \
+	tests/unit/cli/test_keepalive \
 	tests/unit/cli/test_text
 
 tests_unit_cli_doctor_test_host_files_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
@@ -20,4 +21,8 @@ tests_unit_cli_export_test_virtual_LDFLAGS = -Wl,--wrap=clock_mono_ms,--wrap=cli
 tests_unit_cli_test_cluster_status_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_test_documents_SOURCES = tests/unit/cli/test_documents.c $(source_file)
 tests_unit_cli_test_documents_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
+tests_unit_cli_test_keepalive_SOURCES = tests/unit/cli/test_keepalive.c $(client_network)
+tests_unit_cli_test_keepalive_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
+tests_unit_cli_test_keepalive_LDFLAGS = $(WRAP_CLIENT_NETWORK) \
+	-Wl,--wrap=cli_fail,--wrap=cli_fail_err,--wrap=client_settings_reload,--wrap=own_address_update,--wrap=sd_notify_send
 tests_unit_cli_test_text_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)

@@ -213,6 +213,56 @@ static void test_predecessors_instance(void **state)
     assert_plan(&l, RENEWAL, "renew");
 }
 
+static void test_instance_is_removed_if_the_reply_to_register_was_lost(void **state)
+{
+    struct lease l = {.service = "web", .id = "a", .goal = LEASE_SERVED};
+    assert_plan(&l, CHANGES, "register reports");
+    l.goal = LEASE_REMOVED;
+    assert_plan(&l, CHANGES, "deregister");
+}
+
+static void test_marked_drain_is_repeated_without_a_holder_and_never_lifted(void **state)
+{
+    struct lease l = registered(30);
+    l.marks_drains = true;
+    l.goal = LEASE_DRAINED;
+    assert_plan(&l, OLD_SERVER, "failures register drain reports");
+    assert_false(l.names_holder);
+    (void)grant(&l, 30);
+    assert_plan(&l, RENEWAL | OLD_SERVER, "failures renew drain reports");
+}
+
+static void test_only_a_refused_registration_is_repeated(void **state)
+{
+    struct lease l = registered(30);
+    assert_int_equal(reject(&l, SEND_REPORTS, "NOPERM x"), OUTCOME_REFUSED);
+    assert_plan(&l, RENEWAL, "failures renew reports");
+    l = registered(0);
+    assert_int_equal(reject(&l, SEND_REGISTER, "NOPERM x"), OUTCOME_REFUSED);
+    assert_plan(&l, RENEWAL, "failures register reports");
+    assert_int_equal(grant(&l, 0), OUTCOME_REGISTERED);
+}
+
+static void test_reply_to_register_needs_an_id_and_three_items(void **state)
+{
+    char id[] = "a";
+    struct reply items[4] = {{.type = REPLY_TEXT, .text = id}};
+    struct reply too_short = {.type = REPLY_LIST, .items = items, .n = 2};
+    struct reply without_id = {.type = REPLY_LIST, .items = items + 1, .n = 3};
+    struct lease l = {.service = "web", .goal = LEASE_SERVED};
+    assert_int_equal(lease_on_reply(&l, SEND_REGISTER, &too_short), OUTCOME_MALFORMED);
+    assert_int_equal(lease_on_reply(&l, SEND_REGISTER, &without_id), OUTCOME_MALFORMED);
+}
+
+static void test_accepted_renewal_ends_the_wait_for_the_other(void **state)
+{
+    struct lease l = registered(30);
+    (void)reject(&l, SEND_RENEW, "BLOCKED x");
+    assert_plan(&l, RENEWAL, "renew");
+    assert_int_equal(succeed(&l, SEND_RENEW), OUTCOME_DONE);
+    assert_plan(&l, CHANGES, "failures register reports");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -229,6 +279,11 @@ int main(void)
         cmocka_unit_test(test_superseded_lease_waits_for_the_other),
         cmocka_unit_test(test_holder_is_registered_after_an_upgrade),
         cmocka_unit_test(test_predecessors_instance),
+        cmocka_unit_test(test_instance_is_removed_if_the_reply_to_register_was_lost),
+        cmocka_unit_test(test_marked_drain_is_repeated_without_a_holder_and_never_lifted),
+        cmocka_unit_test(test_only_a_refused_registration_is_repeated),
+        cmocka_unit_test(test_reply_to_register_needs_an_id_and_three_items),
+        cmocka_unit_test(test_accepted_renewal_ends_the_wait_for_the_other),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,421 @@
+/* The system calls are replaced through --wrap. The functions of platform/net/tls.h are simply defined here. */
+#include "config.h" /* _GNU_SOURCE */
+
+#include "tests/lib/fakes/client_network.h"
+
+#include <arpa/inet.h>
+#include <errno.h>
+#include <netdb.h>
+#include <netinet/tcp.h>
+#include <poll.h>
+#include <setjmp.h>
+#include <signal.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/un.h>
+
+#include <cmocka.h>
+
+#include "base/array.h"
+#include "base/minmax.h"
+#include "client/reply.h"
+#include "platform/net/tls.h"
+
+#define FIRST_FD  1000
+#define POLLS_MAX 10000 /* More in one test mean that the client spins. */
+
+struct connection {
+    struct net_server *server;
+    bool is_open, is_closed_by_server, resets_on_close;
+    short awaited; /* the event that occurs at ready_ms */
+    uint64_t ready_ms, writable_ms;
+    struct buf replies;
+    size_t n_read;
+};
+
+struct tls_conn {
+    struct connection *connection;
+};
+
+struct rule {
+    const char *pattern, *reply;
+    size_t n_left;
+};
+
+struct net net;
+
+static struct {
+    struct connection connections[8];
+    struct rule rules[16];
+    size_t n_rules, n_polls, n_addresses;
+} f;
+
+void net_init(void)
+{
+    static const char *const addresses[] = {"192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4"};
+    memset(&f, 0, sizeof(f));
+    net = (struct net){.now_ms = NET_START_MS, .interrupt_ms = UINT64_MAX, .task_ms = UINT64_MAX, .lease_s = 30};
+    for (unsigned i = 0; i < NET_SERVERS; i++)
+        net.servers[i] = (struct net_server){.connect_errno = EINPROGRESS,
+                                             .handshake_rc = 1,
+                                             .address = addresses[i],
+                                             .local_address = "192.0.2.100",
+                                             .round_trip_us = 10000 * i};
+    signal(SIGPIPE, SIG_DFL);
+}
+
+static bool is_sigpipe_ignored(void)
+{
+    struct sigaction action;
+    sigaction(SIGPIPE, NULL, &action);
+    return action.sa_handler == SIG_IGN;
+}
+
+void net_fini(void)
+{
+    buf_fini(&net.attempts);
+    buf_fini(&net.requests);
+    assert_int_equal(net.n_sockets, 0);
+    assert_int_equal(net.n_sessions, 0);
+    assert_int_equal(f.n_addresses, 0);
+    assert_false(is_sigpipe_ignored());
+}
+
+static struct connection *connection_of(int fd)
+{
+    assert_in_range(fd, FIRST_FD, FIRST_FD + ARRAY_LEN(f.connections) - 1);
+    assert_true(f.connections[fd - FIRST_FD].is_open);
+    return &f.connections[fd - FIRST_FD];
+}
+
+static void await(struct connection *c, short event, uint32_t delay_ms)
+{
+    c->awaited = event;
+    c->ready_ms = net.now_ms + delay_ms;
+}
+
+static int fail_once(int *error)
+{
+    errno = *error;
+    *error = 0;
+    return -1;
+}
+
+/* ── the servers ── */
+
+void net_reply(const char *pattern, const char *reply)
+{
+    assert_true(f.n_rules < ARRAY_LEN(f.rules));
+    f.rules[f.n_rules++] = (struct rule){pattern, reply, SIZE_MAX};
+}
+
+void net_reply_once(const char *pattern, const char *reply)
+{
+    net_reply(pattern, reply);
+    f.rules[f.n_rules - 1].n_left = 1;
+}
+
+static const char *take_reply(const char *entry)
+{
+    for (size_t i = f.n_rules; i > 0; i--) {
+        struct rule *rule = &f.rules[i - 1];
+        if (rule->n_left > 0 && strstr(entry, rule->pattern) != NULL) {
+            rule->n_left--;
+            return rule->reply;
+        }
+    }
+    return NULL;
+}
+
+/* The ID of an instance is its address. */
+static void grant(const struct reply *request, struct buf *out)
+{
+    const char *command = request->items[0].text;
+    if (strcmp(command, "HELLO") == 0)
+        buf_puts(out, "%2\r\n+rollcall_protocol\r\n:1\r\n+feature_level\r\n:1\r\n");
+    else if (strcmp(command, "REGISTER") == 0)
+        buf_printf(out, "*3\r\n+%s\r\n:%u\r\n:7\r\n", request->items[2].text, net.lease_s);
+    else
+        buf_puts(out, ":1\r\n");
+}
+
+static void serve(struct connection *c, const struct reply *request)
+{
+    struct buf entry = {0};
+    buf_printf(&entry, "%c:", (int)('a' + (c->server - net.servers)));
+    for (size_t i = 0; i < request->n; i++)
+        buf_printf(&entry, " %s", request->items[i].text);
+    if (strcmp(request->items[0].text, "HELLO") == 0)
+        net.n_hellos++;
+    else
+        buf_printf(&net.requests, "%s; ", buf_cstr(&entry));
+    const char *reply = take_reply(buf_cstr(&entry));
+    buf_fini(&entry);
+    if (reply == NULL)
+        grant(request, &c->replies);
+    else if (strcmp(reply, REPLY_CLOSE) == 0)
+        c->is_closed_by_server = true;
+    else if (strcmp(reply, REPLY_NEVER) == 0)
+        await(c, POLLIN, NEVER);
+    else
+        buf_printf(&c->replies, "%s\r\n", reply);
+}
+
+struct unread {
+    const char *at;
+    size_t len;
+};
+
+static int read_requests(void *arg, void *out, size_t cap, struct err *e)
+{
+    struct unread *unread = arg;
+    size_t n = MIN(cap, unread->len);
+    memcpy(out, unread->at, n);
+    unread->at += n;
+    unread->len -= n;
+    return (int)n;
+}
+
+ssize_t transport_write(int fd, struct tls_conn *tls, const void *from, size_t len, struct err *e)
+{
+    struct connection *c = connection_of(fd);
+    if (net.now_ms < c->writable_ms) {
+        await(c, POLLOUT, (uint32_t)(c->writable_ms - net.now_ms));
+        return 0;
+    }
+    await(c, POLLIN, c->server->reply_ms);
+    struct reply_source source;
+    struct reply request;
+    struct unread unread = {from, len};
+    struct err end;
+    reply_source_init(&source, read_requests, &unread);
+    for (size_t n = 1; !c->is_closed_by_server && reply_read(&source, &request, &end) == 0; n++) {
+        serve(c, &request);
+        reply_fini(&request);
+        net.longest_pipeline = MAX(net.longest_pipeline, n);
+    }
+    return (ssize_t)len;
+}
+
+ssize_t transport_read(int fd, struct tls_conn *tls, void *to, size_t cap, struct err *e)
+{
+    struct connection *c = connection_of(fd);
+    size_t n = MIN(cap, c->replies.len - c->n_read);
+    if (net.now_ms < c->ready_ms)
+        return 0;
+    if (n == 0) {
+        assert_true(c->is_closed_by_server); /* Otherwise the client awaits a reply to nothing. */
+        return ERR_MORE;
+    }
+    memcpy(to, c->replies.data + c->n_read, n);
+    c->n_read += n;
+    return (ssize_t)n;
+}
+
+/* ── TLS ── */
+
+int tls_new(const struct tls_files *files, struct tls **out, struct err *e)
+{
+    *out = malloc(1);
+    return 0;
+}
+
+void tls_free(struct tls *t)
+{
+    free(t);
+}
+
+int tls_open(struct tls *t, int fd, const char *name, struct tls_conn **out)
+{
+    if (net.tls_open_rc != 0)
+        return net.tls_open_rc;
+    struct connection *c = connection_of(fd);
+    await(c, c->server->handshake_writes ? POLLOUT : POLLIN, c->server->handshake_ms);
+    *out = malloc(sizeof(**out));
+    (*out)->connection = c;
+    net.n_sessions++;
+    return 0;
+}
+
+void tls_close(struct tls_conn *c)
+{
+    if (c == NULL)
+        return;
+    assert_true(is_sigpipe_ignored());
+    net.n_sessions--;
+    free(c);
+}
+
+int tls_handshake(struct tls_conn *c, struct err *e)
+{
+    assert_true(is_sigpipe_ignored());
+    if (net.now_ms < c->connection->ready_ms)
+        return 0;
+    int rc = c->connection->server->handshake_rc;
+    return rc > 0 ? rc : err_set(e, rc, "handshake failed");
+}
+
+bool tls_wants_write(const struct tls_conn *c)
+{
+    return c->connection->awaited == POLLOUT;
+}
+
+/* ── the system ── */
+
+uint64_t __wrap_clock_mono_ms(void);
+int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo *hints, struct addrinfo **out);
+void __wrap_freeaddrinfo(struct addrinfo *all);
+int __wrap_socket(int family, int type, int protocol);
+int __wrap_connect(int fd, const struct sockaddr *address, socklen_t len);
+int __real_close(int fd);
+int __wrap_close(int fd);
+int __wrap_getsockopt(int fd, int level, int name, void *out, socklen_t *len);
+int __wrap_setsockopt(int fd, int level, int name, const void *value, socklen_t len);
+int __wrap_getsockname(int fd, struct sockaddr *out, socklen_t *len);
+int __wrap_getpeername(int fd, struct sockaddr *out, socklen_t *len);
+int __wrap_poll(struct pollfd *fds, nfds_t n, int timeout_ms);
+int __wrap___poll_chk(struct pollfd *fds, nfds_t n, int timeout_ms, size_t size);
+
+uint64_t __wrap_clock_mono_ms(void)
+{
+    return net.now_ms;
+}
+
+/* Every address has the form of a Unix socket's, with the server's name as its path. */
+int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo *hints, struct addrinfo **out)
+{
+    static struct sockaddr_un addresses[] = {{AF_INET, "/a"}, {AF_INET, "/b"}, {AF_INET, "/c"}, {AF_INET, "/d"}};
+    size_t n = strlen(host);
+    if (strspn(host, "abcd") < n)
+        return EAI_NONAME;
+    struct addrinfo *all = calloc(n, sizeof(*all));
+    for (size_t i = 0; i < n; i++) {
+        all[i].ai_addr = (struct sockaddr *)&addresses[host[i] - 'a'];
+        all[i].ai_next = i + 1 < n ? &all[i + 1] : NULL;
+    }
+    f.n_addresses++;
+    *out = all;
+    return 0;
+}
+
+void __wrap_freeaddrinfo(struct addrinfo *all)
+{
+    f.n_addresses--;
+    free(all);
+}
+
+int __wrap_socket(int family, int type, int protocol)
+{
+    if (net.socket_errno != 0)
+        return fail_once(&net.socket_errno);
+    int i = 0;
+    while (f.connections[i].is_open)
+        i++;
+    f.connections[i] = (struct connection){.is_open = true};
+    net.n_sockets++;
+    return FIRST_FD + i;
+}
+
+int __wrap_connect(int fd, const struct sockaddr *address, socklen_t len)
+{
+    struct connection *c = connection_of(fd);
+    char name = address->sa_data[1];
+    buf_printf(&net.attempts, "%c ", name);
+    c->server = &net.servers[name - 'a'];
+    c->writable_ms = net.now_ms + c->server->stall_ms;
+    await(c, POLLOUT, c->server->connect_ms);
+    errno = c->server->connect_errno;
+    return errno == 0 ? 0 : -1;
+}
+
+int __wrap_close(int fd)
+{
+    if (fd > 0 && fd < FIRST_FD)
+        return __real_close(fd);
+    struct connection *c = connection_of(fd);
+    c->is_open = false;
+    buf_fini(&c->replies);
+    net.n_sockets--;
+    net.n_resets += c->resets_on_close;
+    return 0;
+}
+
+int __wrap_getsockopt(int fd, int level, int name, void *out, socklen_t *len)
+{
+    const struct net_server *server = connection_of(fd)->server;
+    if (level == SOL_SOCKET)
+        *(int *)out = server->socket_error;
+    else
+        ((struct tcp_info *)out)->tcpi_rtt = server->round_trip_us;
+    return 0;
+}
+
+int __wrap_setsockopt(int fd, int level, int name, const void *value, socklen_t len)
+{
+    if (level == SOL_SOCKET && name == SO_LINGER)
+        connection_of(fd)->resets_on_close = ((const struct linger *)value)->l_onoff != 0;
+    if (level == IPPROTO_TCP && name == TCP_NODELAY)
+        net.n_undelayed += *(const int *)value != 0;
+    return 0;
+}
+
+static int put_address(const char *text, void *out)
+{
+    struct sockaddr_in v4 = {.sin_family = AF_INET};
+    struct sockaddr_in6 v6 = {.sin6_family = AF_INET6};
+    if (inet_pton(AF_INET, text, &v4.sin_addr) == 1)
+        memcpy(out, &v4, sizeof(v4));
+    if (inet_pton(AF_INET6, text, &v6.sin6_addr) == 1)
+        memcpy(out, &v6, sizeof(v6));
+    return 0;
+}
+
+int __wrap_getsockname(int fd, struct sockaddr *out, socklen_t *len)
+{
+    return put_address(connection_of(fd)->server->local_address, out);
+}
+
+int __wrap_getpeername(int fd, struct sockaddr *out, socklen_t *len)
+{
+    return put_address(connection_of(fd)->server->address, out);
+}
+
+static uint64_t ready_ms(const struct pollfd *p)
+{
+    if (p->fd < 0)
+        return UINT64_MAX;
+    if (p->fd == NET_INTERRUPT_FD)
+        return net.interrupt_ms;
+    if (p->fd == NET_TASK_FD)
+        return net.task_ms;
+    const struct connection *c = connection_of(p->fd);
+    return p->events == c->awaited ? c->ready_ms : UINT64_MAX;
+}
+
+int __wrap_poll(struct pollfd *fds, nfds_t n, int timeout_ms)
+{
+    f.n_polls++;
+    assert_true(f.n_polls < POLLS_MAX);
+    if (net.poll_errno != 0)
+        return fail_once(&net.poll_errno);
+    uint64_t until_ms = timeout_ms < 0 ? UINT64_MAX : net.now_ms + (uint64_t)timeout_ms;
+    for (size_t i = 0; i < n; i++)
+        until_ms = MIN(until_ms, ready_ms(&fds[i]));
+    net.now_ms = MAX(net.now_ms, until_ms);
+    int n_ready = 0;
+    for (size_t i = 0; i < n; i++) {
+        fds[i].revents = 0;
+        if (ready_ms(&fds[i]) <= net.now_ms) {
+            fds[i].revents = fds[i].events;
+            n_ready++;
+        }
+    }
+    return n_ready;
+}
+
+/* _FORTIFY_SOURCE may call this instead. */
+int __wrap___poll_chk(struct pollfd *fds, nfds_t n, int timeout_ms, size_t size)
+{
+    return __wrap_poll(fds, n, timeout_ms);
+}

@@ -1,0 +1,334 @@
+/* Tests what `run` and `register --keep` retry, print and tell systemd, on a virtual network. */
+#include <errno.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "base/array.h"
+#include "cli/keepalive.h"
+#include "tests/lib/fakes/client_network.h"
+
+#define REGISTER   "a: REGISTER web x 80 HOLDER h; "
+#define RENEW      "a: RENEW web x HOLDER h; "
+#define DEREGISTER "a: DEREGISTER web x HOLDER h; "
+#define REFUSED    "cannot reach rollcalld at a: Connection refused"
+
+static struct {
+    struct keepalive keepalive;
+    struct cli cli;
+    struct registration registration;
+    struct own_address own_address;
+    const char *host_address;
+    int address_rc;
+    bool is_address_registered;
+    FILE *messages;
+    char printed[256];
+    struct buf errors, statuses;
+    size_t n_reloads;
+} f;
+
+/* ── fakes ── */
+
+int __wrap_cli_fail(int status, const char *format, ...);
+int __wrap_cli_fail_err(const struct err *e);
+void __wrap_client_settings_reload(struct client_settings *s, struct client_options *o);
+int __wrap_own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e);
+void __wrap_sd_notify_send(const char *line);
+
+PRINTF_LIKE(2, 3) int __wrap_cli_fail(int status, const char *format, ...)
+{
+    char text[2 * ERR_TEXT_MAX];
+    va_list args;
+    va_start(args, format);
+    vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    buf_printf(&f.errors, "%s\n", text);
+    return status;
+}
+
+int __wrap_cli_fail_err(const struct err *e)
+{
+    return __wrap_cli_fail(CLI_UNREACHABLE, "%s", e->text);
+}
+
+void __wrap_client_settings_reload(struct client_settings *s, struct client_options *o)
+{
+    f.n_reloads++;
+}
+
+int __wrap_own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e)
+{
+    f.is_address_registered = is_registered;
+    strcpy(a->text, f.host_address);
+    return f.address_rc == 0 ? 0 : err_set(e, f.address_rc, "no address");
+}
+
+void __wrap_sd_notify_send(const char *line)
+{
+    buf_printf(&f.statuses, "%s\n", line);
+}
+
+/* ── helpers ── */
+
+static void restart(void)
+{
+    client_close(&f.keepalive.client.client);
+    keepalive_init(&f.keepalive, &f.cli, &f.registration, f.messages);
+}
+
+static int set_up(void **state)
+{
+    net_init();
+    memset(&f, 0, sizeof(f));
+    f.cli.client = (struct client_options){.server = "a", .timeout_ms = 5000, .interrupt_fd = -1};
+    f.registration = (struct registration){.service = "web", .address = "x", .port = "80", .holder = "h"};
+    f.messages = fmemopen(f.printed, sizeof(f.printed), "w");
+    keepalive_init(&f.keepalive, &f.cli, &f.registration, f.messages);
+    return 0;
+}
+
+static int tear_down(void **state)
+{
+    client_close(&f.keepalive.client.client);
+    fclose(f.messages);
+    buf_fini(&f.errors);
+    buf_fini(&f.statuses);
+    net_fini();
+    return 0;
+}
+
+static uint64_t due_in_ms(void)
+{
+    return f.keepalive.client.due_ms - net.now_ms;
+}
+
+/* Takes the next step when it is due, and checks what it sends and which errors it prints. */
+static void assert_step(int status, const char *requests, const char *errors)
+{
+    net.now_ms = MAX(net.now_ms, f.keepalive.client.due_ms);
+    assert_int_equal(keepalive_step(&f.keepalive), status);
+    assert_log(&net.requests, requests);
+    assert_log(&f.errors, errors);
+}
+
+/* ── registering and renewing ── */
+
+static void each_registration_is_announced_and_a_renewal_is_not(void **state)
+{
+    assert_step(CLI_OK, REGISTER, "");
+    assert_log(&f.statuses, "STATUS=Registered as x\n");
+    assert_step(CLI_OK, RENEW, "");
+    net_reply("RENEW", "-NOLEASE no instance");
+    net.lease_s = 1;
+    assert_step(CLI_OK, RENEW REGISTER, "");
+    net.lease_s = 0;
+    assert_step(CLI_OK, RENEW REGISTER, "");
+    assert_string_equal(f.printed, "registered web x, lease 30s\nregistered again: web x, lease 1s\n"
+                                   "registered again: web x, permanent\n");
+    assert_int_equal(f.n_reloads, 1);
+}
+
+static void json_names_the_event(void **state)
+{
+    f.cli.is_json = true;
+    assert_step(CLI_OK, REGISTER, "");
+    assert_string_equal(f.printed,
+                        "{\"event\":\"registered\",\"service\":\"web\",\"id\":\"x\",\"lease_s\":30,\"revision\":7}\n");
+}
+
+static void hidden_service_is_warned_about_once(void **state)
+{
+    f.registration.service = "w.b";
+    assert_step(CLI_OK, "a: REGISTER w.b x 80 HOLDER h; ",
+                "warning: w.b will not resolve, because DNS does not serve a service name with a dot\n");
+    client_close(&f.keepalive.client.client);
+    assert_step(CLI_OK, "a: REGISTER w.b x 80 HOLDER h; ", "");
+}
+
+static void holder_has_a_default_but_is_not_sent_to_an_old_server(void **state)
+{
+    f.registration.holder = NULL;
+    restart();
+    assert_string_not_equal(f.keepalive.lease.holder, "");
+    net_reply("HELLO", HELLO_1_0);
+    assert_step(CLI_OK, "a: REGISTER web x 80; ", "");
+}
+
+static void restart_of_the_server_is_no_error(void **state)
+{
+    assert_step(CLI_OK, REGISTER, "");
+    net_reply("RENEW", REPLY_CLOSE);
+    assert_step(CLI_OK, RENEW REGISTER, "");
+    assert_int_equal(f.n_reloads, 2);
+}
+
+static void failure_is_printed_once_until_a_registration_succeeds(void **state)
+{
+    net_a->socket_error = ECONNREFUSED;
+    assert_step(CLI_OK, "", REFUSED "; retrying\n");
+    assert_in_range(due_in_ms(), BACKOFF_MIN_MS / 2, BACKOFF_MIN_MS * 3 / 2);
+    net.now_ms = f.keepalive.client.due_ms - 1;
+    assert_int_equal(keepalive_step(&f.keepalive), CLI_OK);
+    assert_log(&net.attempts, "a ");
+    assert_step(CLI_OK, "", "");
+    net_a->socket_error = 0;
+    assert_step(CLI_OK, REGISTER, "");
+    net_a->socket_error = ECONNREFUSED;
+    net_reply("RENEW", REPLY_CLOSE);
+    assert_step(CLI_OK, RENEW, REFUSED "; retrying\n");
+    assert_log(&f.statuses, "STATUS=NOT REGISTERED: " REFUSED "\nSTATUS=Registered as x\n"
+                            "STATUS=NOT RENEWED: " REFUSED "\n");
+}
+
+static void temporary_refusal_is_retried_on_the_same_connection(void **state)
+{
+    static const char *const replies[] = {"-LIMIT x", "-QUOTA x", "-BLOCKED x", "-UNAVAILABLE x"};
+    for (size_t i = 0; i < ARRAY_LEN(replies); i++) {
+        char error[32];
+        snprintf(error, sizeof(error), "%s; retrying\n", replies[i] + 1);
+        net_reply_once("REGISTER", replies[i]);
+        assert_step(CLI_OK, REGISTER, error);
+    }
+    assert_step(CLI_OK, REGISTER, "");
+    assert_log(&net.attempts, "a ");
+}
+
+static void other_errors_are_fatal_before_the_first_registration(void **state)
+{
+    net_reply("REGISTER", "-NOPERM no");
+    assert_step(CLI_REFUSED, REGISTER, "NOPERM no\n");
+    restart();
+    net_reply("REGISTER", "-NOAUTH no");
+    assert_step(CLI_UNREACHABLE, REGISTER, "NOAUTH no\n");
+}
+
+static void run_gives_up_only_an_invalid_registration(void **state)
+{
+    f.keepalive.retries_all_errors = true;
+    net_reply("REGISTER", "-NOPERM no");
+    assert_step(CLI_OK, REGISTER, "NOPERM no; retrying\n");
+    net_reply("REGISTER", "-BADARG no");
+    assert_step(CLI_REFUSED, REGISTER, "BADARG no\n");
+}
+
+static void later_errors_are_retried_on_a_new_connection(void **state)
+{
+    assert_step(CLI_OK, REGISTER, "");
+    net_reply("RENEW", "-NOAUTH no");
+    assert_step(CLI_OK, RENEW, "NOAUTH no; retrying\n");
+    net_reply_once("REGISTER", "-BADARG no");
+    assert_step(CLI_OK, REGISTER, "BADARG no; retrying\n");
+    assert_step(CLI_OK, REGISTER, "");
+    assert_log(&net.attempts, "a a a ");
+}
+
+static void superseded_client_keeps_asking_while_it_is_connected(void **state)
+{
+    assert_step(CLI_OK, REGISTER, "");
+    net_reply("RENEW", "-BLOCKED other");
+    assert_step(CLI_OK, RENEW, "BLOCKED other; retrying\n");
+    assert_in_range(due_in_ms(), BACKOFF_MIN_MS / 2, BACKOFF_MIN_MS * 3 / 2);
+    for (int i = 0; i < 7; i++)
+        assert_step(CLI_OK, RENEW, "");
+    assert_int_equal(due_in_ms(), 500);
+
+    net_reply_once("RENEW", "-NOAUTH no");
+    assert_step(CLI_OK, RENEW, "NOAUTH no; retrying\n");
+    assert_true(due_in_ms() >= BACKOFF_MAX_MS / 2);
+    net_reply("RENEW", "-NOLEASE no instance");
+    net_reply("REGISTER", "-LIMIT full");
+    assert_step(CLI_OK, RENEW REGISTER, "LIMIT full; retrying\n");
+    assert_true(due_in_ms() >= BACKOFF_MAX_MS / 2);
+}
+
+static void new_address_replaces_the_instance(void **state)
+{
+    f.keepalive.own_address = &f.own_address;
+    f.registration.address = f.own_address.text;
+    f.host_address = "x";
+    assert_step(CLI_OK, REGISTER, "");
+    assert_false(f.is_address_registered);
+    assert_step(CLI_OK, RENEW, "");
+    assert_true(f.is_address_registered);
+    f.host_address = "y";
+    net_reply_once("DEREGISTER", "-NOPERM no");
+    assert_step(CLI_OK, "a: REGISTER web y 80 HOLDER h; a: DEREGISTER web x; ", "");
+    assert_step(CLI_OK, "a: RENEW web y HOLDER h; ", "");
+
+    f.address_rc = ERR_IO;
+    assert_step(CLI_OK, "", "no address; retrying\n");
+    assert_int_equal(keepalive_end(&f.keepalive, false), CLI_OK);
+    assert_log(&net.requests, "a: DEREGISTER web y HOLDER h; ");
+}
+
+/* ── stopping ── */
+
+static void drain_tells_when_it_is_safe_to_stop_and_ends_the_renewals(void **state)
+{
+    assert_step(CLI_OK, REGISTER, "");
+    assert_step(CLI_OK, RENEW, "");
+    net_reply("DRAIN", ":0");
+    keepalive_drain(&f.keepalive);
+    assert_int_equal(f.keepalive.safe_ms, 0);
+    assert_log(&net.requests, "a: DRAIN web x HOLDER h; ");
+    net_reply("DRAIN", ":1");
+    keepalive_drain(&f.keepalive);
+    assert_int_equal(f.keepalive.safe_ms, net.now_ms + 1000);
+    assert_true(f.keepalive.client.due_ms == UINT64_MAX);
+}
+
+static void end_deregisters_and_disconnects(void **state)
+{
+    assert_int_equal(keepalive_end(&f.keepalive, true), CLI_OK);
+    assert_log(&net.attempts, "");
+    restart();
+    assert_step(CLI_OK, REGISTER, "");
+    net_reply_once("DEREGISTER", "-NOPERM no");
+    assert_int_equal(keepalive_end(&f.keepalive, false), CLI_OK);
+    assert_log(&net.requests, DEREGISTER DEREGISTER);
+    assert_log(&f.errors, "");
+    assert_int_equal(net.n_sockets, 0);
+    restart();
+    assert_step(CLI_OK, REGISTER, "");
+    assert_int_equal(keepalive_end(&f.keepalive, true), CLI_OK);
+    assert_log(&net.requests, "a: DEREGISTER web x CRASHED HOLDER h; ");
+}
+
+static void each_failure_to_stop_prints_its_own_reason(void **state)
+{
+    assert_step(CLI_OK, REGISTER, "");
+    net_reply(" web x", "-NOPERM no");
+    keepalive_drain(&f.keepalive);
+    assert_log(&f.errors, "DRAIN failed: NOPERM no\n");
+    assert_int_equal(keepalive_end(&f.keepalive, false), CLI_REFUSED);
+    assert_log(&f.errors, "DEREGISTER failed: NOPERM no\n");
+    net_a->connect_ms = NEVER;
+    assert_int_equal(keepalive_end(&f.keepalive, false), CLI_UNREACHABLE);
+    assert_log(&f.errors, "cannot reach rollcalld at a: timed out\n");
+    assert_int_equal(net.now_ms - NET_START_MS, LEASE_EXIT_TIMEOUT_MS);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(each_registration_is_announced_and_a_renewal_is_not, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(json_names_the_event, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(hidden_service_is_warned_about_once, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(holder_has_a_default_but_is_not_sent_to_an_old_server, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(restart_of_the_server_is_no_error, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(failure_is_printed_once_until_a_registration_succeeds, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(temporary_refusal_is_retried_on_the_same_connection, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(other_errors_are_fatal_before_the_first_registration, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(run_gives_up_only_an_invalid_registration, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(later_errors_are_retried_on_a_new_connection, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(superseded_client_keeps_asking_while_it_is_connected, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(new_address_replaces_the_instance, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(drain_tells_when_it_is_safe_to_stop_and_ends_the_renewals, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(end_deregisters_and_disconnects, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(each_failure_to_stop_prints_its_own_reason, set_up, tear_down),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
