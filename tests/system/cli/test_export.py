@@ -331,6 +331,13 @@ def test_import_reports_rejected_lines_and_continues(server):
     assert second.startswith(f'rollcall: {s.path("x.json")}:4: web 10-0-0-3-80: LIMIT 257 tags exceed the limit')
 
 
+def test_import_lists_20_rejections_and_counts_the_rest(server):
+    s = server(options={"registry.lease_max": "1h"})
+    services = [{"name": "web", "address": "10.0.0.1", "port": port, "lease": "2h"} for port in range(1, 24)]
+    lines = s.cli("import", "-", stdin=json.dumps({"services": services}), check=False).stderr.splitlines()
+    assert lines[20:] == ["rollcall: the server rejected 3 more instances or overrides"]
+
+
 @pytest.mark.parametrize("text, message", [
     ("", ":1: invalid JSON"),
     ("[]", ":1: "),

@@ -172,3 +172,9 @@ def test_output_that_cannot_be_written_is_an_error(server, command):
         done = subprocess.run([s.client, "-s", address_of(s), *command], stdout=full, stderr=subprocess.PIPE, text=True,
                               timeout=TIMEOUT_S)
     assert done.returncode == 1 and "cannot write" in done.stderr
+
+
+@pytest.mark.parametrize("words", [["--version"], ["ls", "--help"]])
+def test_help_that_cannot_be_written_is_an_error(server, words):
+    with open("/dev/full", "w") as full:
+        assert subprocess.run([server().client, *words], stdout=full, timeout=TIMEOUT_S).returncode == 1

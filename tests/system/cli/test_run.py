@@ -102,6 +102,7 @@ def test_crash_of_the_child_raises_an_alert(server, number, is_crash):
         os.kill(children(cli.process.pid)[0], number)
         assert cli.end() == 128 + number
     assert alerts(s, "web") == (["crashed", "service_down"] if is_crash else [])
+    assert "failed-start" not in s.cli("alerts").stdout
 
 
 OTHER = "127.0.0.9"
@@ -197,6 +198,7 @@ def test_wait_port_times_out(server):
     with run(s, "--wait-port", "200ms", program=["sleep", "60"]) as cli:
         assert cli.end() == 1
         assert "timed out waiting for 127.0.0.1 port" in cli.stderr()
+    assert "sleep (its port did not open)" in s.cli("alerts").stdout
 
 
 def test_wait_port_0_registers_at_once(server):

@@ -117,6 +117,15 @@ static void half_of_what_is_left_is_rounded_up(void **state)
     assert_true(fair_half(10, 13) <= 0);
 }
 
+static void administrators_share_only_what_tokens_leave_free(void **state)
+{
+    struct fair_queue q;
+    assert_int_equal(fair_init(&q, SLOTS, 1), 0);
+    assert_int_equal(occupy(&q, "a", 0), 768);
+    assert_int_equal(occupy(&q, NULL, 0), (SLOTS - 768) * 7 / 8 * 3 / 4);
+    fair_fini(&q);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -126,6 +135,7 @@ int main(void)
         cmocka_unit_test(tokens_and_services_take_turns),
         cmocka_unit_test(largest_is_a_large_service_of_the_largest_token),
         cmocka_unit_test(level_meets_small_demands_in_full),
+        cmocka_unit_test(administrators_share_only_what_tokens_leave_free),
     };
     return cmocka_run_group_tests_name("fair queue", tests, NULL, NULL);
 }

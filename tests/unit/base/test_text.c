@@ -17,6 +17,7 @@
 #include "base/err.h"
 #include "base/io/clock.h"
 #include "base/log.h"
+#include "base/size.h"
 
 static void valid_durations_are_parsed(void **state)
 {
@@ -326,6 +327,40 @@ static void log_level_filters_events(void **state)
     log_set_level(LOG_LEVEL_INFO);
 }
 
+static void times_of_rfc_3339_are_parsed(void **state)
+{
+    static const struct {
+        const char *text;
+        uint64_t ms;
+    } rows[] = {
+        {"1970-01-01T00:00:01.25Z", 1250},
+        {"2024-12-31T23:59:58Z", 1735689598000},
+        {"2025-01-01T05:29:58+05:30", 1735689598000},
+        {"2024-12-31T20:29:58-03:30", 1735689598000},
+        {"2024-12-31T23:59:58", 0},
+        {"2024-12-31T23:59:58+", 0},
+        {"2024-12-31T23:59:58+05", 0},
+        {"2024-00-31T23:59:58Z", 0},
+        {"2024-13-31T23:59:58Z", 0},
+        {"1969-12-31T23:59:58Z", 0},
+        {"", 0},
+    };
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++)
+        assert_int_equal((uint64_t)(clock_parse_iso(rows[i].text) * 1000), rows[i].ms);
+}
+
+static void sizes_are_parsed_up_to_64_bits(void **state)
+{
+    uint64_t bytes;
+    assert_int_equal(size_parse("64k", &bytes), 0);
+    assert_int_equal(bytes, 65536);
+    assert_int_equal(size_parse("17179869183G", &bytes), 0);
+    assert_int_equal(size_parse("17179869184G", &bytes), ERR_BADARG);
+    assert_int_equal(size_parse("99999999999999999999", &bytes), ERR_BADARG);
+    assert_int_equal(size_parse("k", &bytes), ERR_BADARG);
+    assert_int_equal(size_parse("1kb", &bytes), ERR_BADARG);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -345,6 +380,8 @@ int main(void)
         cmocka_unit_test(each_client_has_its_own_log_budget),
         cmocka_unit_test(log_level_filters_events),
         cmocka_unit_test(json_log_lines_are_valid_at_every_length),
+        cmocka_unit_test(times_of_rfc_3339_are_parsed),
+        cmocka_unit_test(sizes_are_parsed_up_to_64_bits),
     };
     return cmocka_run_group_tests_name("text", tests, NULL, NULL);
 }

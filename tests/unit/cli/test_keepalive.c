@@ -157,6 +157,28 @@ static void holder_has_a_default_but_is_not_sent_to_an_old_server(void **state)
     assert_step(CLI_OK, "a: REGISTER web x 80; ", "");
 }
 
+static void holder_option_has_a_limit(void **state)
+{
+    static const struct cli_command command = {.name = "run", .usage = "..."};
+    static const struct arg_row row = {REGISTRATION_KEY(ATTRIBUTE_HOLDER), 0, "holder", "NAME", ""};
+    char holder[HOLDER_MAX + 2] = "";
+    f.cli.command = &command;
+    memset(holder, 'h', HOLDER_MAX);
+    assert_int_equal(registration_option(&f.cli, &f.registration, &row, holder), CLI_OK);
+    restart();
+    assert_string_equal(f.keepalive.lease.holder, holder);
+    holder[HOLDER_MAX] = 'h';
+    assert_int_equal(registration_option(&f.cli, &f.registration, &row, holder), CLI_USAGE);
+}
+
+static void renew_timeout_shortens_the_interval(void **state)
+{
+    registration_add_renew_timeout(&f.registration);
+    restart();
+    assert_step(CLI_OK, "a: REGISTER web x 80 RENEW_TIMEOUT " RENEW_TIMEOUT_DEFAULT " HOLDER h; ", "");
+    assert_int_equal(due_in_ms(), atoi(RENEW_TIMEOUT_DEFAULT) * 1000 / 4);
+}
+
 static void restart_of_the_server_is_no_error(void **state)
 {
     assert_step(CLI_OK, REGISTER, "");
@@ -318,6 +340,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(json_names_the_event, set_up, tear_down),
         cmocka_unit_test_setup_teardown(hidden_service_is_warned_about_once, set_up, tear_down),
         cmocka_unit_test_setup_teardown(holder_has_a_default_but_is_not_sent_to_an_old_server, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(holder_option_has_a_limit, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(renew_timeout_shortens_the_interval, set_up, tear_down),
         cmocka_unit_test_setup_teardown(restart_of_the_server_is_no_error, set_up, tear_down),
         cmocka_unit_test_setup_teardown(failure_is_printed_once_until_a_registration_succeeds, set_up, tear_down),
         cmocka_unit_test_setup_teardown(temporary_refusal_is_retried_on_the_same_connection, set_up, tear_down),

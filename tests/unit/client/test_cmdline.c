@@ -150,6 +150,7 @@ static void usage_errors_say_what_is_wrong(void **state)
         {"--address", "rollcall: unknown option --address; did you mean --host?\n"},
         {"--url=x", "rollcall: unknown option --url=x; did you mean --server?\n"},
         {"--forse", "rollcall: unknown option --forse; did you mean --force?\n"},
+        {"--name", "rollcall: unknown option --name; expected " USAGE "\n"},
         {"--po", "rollcall: unknown option --po; expected " USAGE "\n"},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -334,7 +335,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(each_option_sets_only_its_own_setting, set_up, tear_down),
         cmocka_unit_test_setup_teardown(errors_have_their_exit_statuses, set_up, tear_down),
         cmocka_unit_test_setup_teardown(option_overrides_environment_which_overrides_the_file, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(token_goes_only_to_servers_that_the_file_lists_or_its_ca_vouches_for, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(token_goes_only_to_servers_that_the_file_lists_or_its_ca_vouches_for, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(forbidden_token_is_skipped_but_a_missing_one_is_not, set_up, tear_down),
         cmocka_unit_test_setup_teardown(credential_of_more_than_one_byte_replaces_the_files_token, set_up, tear_down),
         cmocka_unit_test_setup_teardown(note_about_tls_is_for_a_server_that_the_file_does_not_list, set_up, tear_down),

@@ -137,7 +137,8 @@ static void invalid_address_ends_the_attempts(void **state)
         assert_log(&net.attempts, "");
     }
     options.server = "http://a";
-    assert_open_fails(ERR_BADARG, "invalid server address \"http://a\": expected host:port, [v6]:port or unix:/path", 0);
+    assert_open_fails(ERR_BADARG, "invalid server address \"http://a\": expected host:port, [v6]:port or unix:/path",
+                      0);
     options.server = "unknown,b";
     assert_opens('b', 0);
 }
@@ -262,6 +263,21 @@ static void task_runs_while_a_request_waits(void **state)
     buf_fini(&log);
 }
 
+static uint64_t run_overdue_task(void *n_runs_left)
+{
+    return --*(int *)n_runs_left > 0 ? net.now_ms - 1 : UINT64_MAX;
+}
+
+static void overdue_task_runs_at_once(void **state)
+{
+    int n_runs_left = 3;
+    const struct client_task task = {.run = run_overdue_task, .arg = &n_runs_left, .fd = -1};
+    options.task = &task;
+    net_a->connect_ms = 10;
+    assert_opens('a', 10);
+    assert_int_equal(n_runs_left, 0);
+}
+
 static void stream_has_no_timeout(void **state)
 {
     struct buf request = {0};
@@ -297,6 +313,22 @@ static void no_feature_is_used_without_a_valid_hello(void **state)
     assert_int_equal(client_open_transport(&client, &e), 0);
     net.now_ms += CLIENT_FEATURES_MS;
     assert_false(client_may_use(&client, FEATURE_HOLDER));
+}
+
+static void silence_on_an_unusual_port_gets_a_hint(void **state)
+{
+    net_a->reply_ms = NEVER;
+    options.server = "a";
+    assert_open_fails(ERR_IO, "rollcalld at a: timed out", 3000);
+    options.server = "a:53";
+    assert_open_fails(ERR_IO, "rollcalld at a:53: timed out; check that this is the registration port (default: 5380)",
+                      3000);
+}
+
+static void empty_token_file_is_an_error(void **state)
+{
+    options.password_file = "/dev/null";
+    assert_open_fails(ERR_BADARG, "cannot read the token file /dev/null: its first line is empty", 0);
 }
 
 static void refusal_says_why_no_token_was_sent(void **state)
@@ -397,7 +429,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(first_server_that_accepts_is_the_only_one_tried, set_up, tear_down),
         cmocka_unit_test_setup_teardown(failure_starts_the_next_attempt_at_once, set_up, tear_down),
         cmocka_unit_test_setup_teardown(attempts_start_at_the_current_server_and_wrap_around, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(silent_server_gets_its_share_and_the_last_gets_the_whole_timeout, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(silent_server_gets_its_share_and_the_last_gets_the_whole_timeout, set_up,
+                                        tear_down),
         cmocka_unit_test_setup_teardown(slow_server_may_still_win, set_up, tear_down),
         cmocka_unit_test_setup_teardown(each_address_of_a_host_is_tried, set_up, tear_down),
         cmocka_unit_test_setup_teardown(invalid_address_ends_the_attempts, set_up, tear_down),
@@ -409,9 +442,12 @@ int main(void)
         cmocka_unit_test_setup_teardown(interrupt_leaves_a_grace_period, set_up, tear_down),
         cmocka_unit_test_setup_teardown(only_a_signal_restarts_poll, set_up, tear_down),
         cmocka_unit_test_setup_teardown(task_runs_while_a_request_waits, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(overdue_task_runs_at_once, set_up, tear_down),
         cmocka_unit_test_setup_teardown(stream_has_no_timeout, set_up, tear_down),
         cmocka_unit_test_setup_teardown(feature_level_is_asked_for_again_when_it_is_old, set_up, tear_down),
         cmocka_unit_test_setup_teardown(no_feature_is_used_without_a_valid_hello, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(silence_on_an_unusual_port_gets_a_hint, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(empty_token_file_is_an_error, set_up, tear_down),
         cmocka_unit_test_setup_teardown(refusal_says_why_no_token_was_sent, set_up, tear_down),
         cmocka_unit_test_setup_teardown(info_is_read_or_its_failure_is_classified, set_up, tear_down),
         cmocka_unit_test_setup_teardown(server_on_this_host_is_preferred, set_up, tear_down),
