@@ -151,6 +151,15 @@ void dns_fixture_drain(struct dns_fixture *s, const char *service, const char *i
     dns_fixture_event(s, &(struct event){.type = EVENT_DRAIN, .service = service, .id = id, .u.drain.off = off});
 }
 
+void dns_fixture_resolve(struct dns_fixture *s, const char *service, const char *id, const struct address_set *found)
+{
+    struct address_set *set = address_set_new(found);
+    CHECK(set != NULL);
+    struct event ev = {.type = EVENT_RESOLVED, .service = service, .id = id, .u.resolved = set};
+    dns_fixture_event(s, &ev);
+    address_set_unref(set);
+}
+
 void dns_fixture_advance(struct dns_fixture *s, uint64_t ms)
 {
     for (uint64_t end = s->now_ms + ms; s->now_ms < end;) {
@@ -217,6 +226,8 @@ int dns_fixture_configure(struct dns_fixture *s, const struct dns_fixture_option
         .ns_v6 = ns_v6,
         .n_ns_v6 = 1,
         .regions = o->regions,
+        .services = o->services,
+        .n_services = o->n_services,
         .serial_clock = o->serial_clock,
         .answer = {.is_ra_always = o->has_ra, .has_chaos = !o->no_chaos, .version = "rollcall 0", .server_id = "node1"},
         .clusters = &cluster,

@@ -31,7 +31,9 @@ struct dns_fixture_options {
      * services. */
     uint8_t failover;
     struct regions_options regions;
-    const struct loop_time *serial_clock; /* See struct publish_options. */
+    const struct loop_time *serial_clock;  /* See struct publish_options. */
+    const struct config_service *services; /* For their virtual addresses. */
+    size_t n_services;
 };
 
 struct test_instance {
@@ -81,6 +83,8 @@ void dns_fixture_remove(struct dns_fixture *s, const char *service, const char *
 void dns_fixture_renew(struct dns_fixture *s, const char *service, const char *id);
 void dns_fixture_report(struct dns_fixture *s, const char *service, const char *id, enum check_status status);
 void dns_fixture_drain(struct dns_fixture *s, const char *service, const char *id, bool off);
+/* Gives an instance the addresses of its host name. */
+void dns_fixture_resolve(struct dns_fixture *s, const char *service, const char *id, const struct address_set *found);
 /* Advances time in steps of 50 ms, running due timers and publishing changes after each step. */
 void dns_fixture_advance(struct dns_fixture *s, uint64_t ms);
 int dns_fixture_flush(struct dns_fixture *s);

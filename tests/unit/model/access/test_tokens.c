@@ -10,6 +10,7 @@
 
 #include "base/array.h"
 #include "model/access/access.h"
+#include "model/access/usage.h"
 #include "tests/lib/c/heap.h"
 
 static int parse(const char *text, struct access_tokens **out, struct err *e)
@@ -210,6 +211,115 @@ static void tokens_with_one_name_have_the_largest_quotas(void **state)
     access_tokens_free(t);
 }
 
+static void write_rights_are_found_by_client_and_by_name(void **state)
+{
+    struct access_client c = {.is_http = false};
+    struct access_tokens *t;
+    assert_int_equal(
+        parse("a aaaaaaaa write=web\na bbbbbbbb read=* write=db\nb cccccccc read=*\nc dddddddd admin", &t, NULL), 0);
+    static const struct {
+        const char *secret;
+        bool may_write;
+    } rows[] = {{"aaaaaaaa", true}, {"bbbbbbbb", true}, {"cccccccc", false}, {"dddddddd", true}, {"unknown", false}};
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        access_login(&c, t, rows[i].secret);
+        assert_int_equal(access_may_write_some(&c), rows[i].may_write);
+    }
+    assert_true(access_name_may_write(t, "a", "web"));
+    assert_true(access_name_may_write(t, "a", "db"));
+    assert_true(access_name_may_write(t, "c", "db"));
+    assert_false(access_name_may_write(t, "a", "mail"));
+    assert_false(access_name_may_write(t, "b", "web"));
+    assert_false(access_name_may_write(t, "revoked", "web"));
+    assert_true(access_name_may_write(NULL, "anonymous", "web"));
+    access_tokens_free(t);
+}
+
+static void request(const struct access_tokens *t, const char *secret, unsigned host, uint64_t mono_ms)
+{
+    struct access_client c = {.is_http = false};
+    snprintf(c.address, sizeof(c.address), "fd00::%u", host);
+    access_login(&c, t, secret);
+    access_note_request(&c, mono_ms);
+}
+
+/* Lists the first three addresses that have used a token name, with the time of their last requests. */
+static const char *uses_of(const struct access_tokens *t, const char *name)
+{
+    static char text[256];
+    const struct token_usage *u = access_usage(t, name);
+    if (u == NULL)
+        return "untracked";
+    char *end = text;
+    unsigned n = 0;
+    *end = '\0';
+    LIST_FOR_EACH (const struct token_use, use, &u->uses, link)
+        if (n++ < 3)
+            end += snprintf(end, 80, "%s=%u ", use->address, (unsigned)use->last_ms);
+    return text;
+}
+
+static void usage_belongs_to_the_name_and_survives_a_reload(void **state)
+{
+    static const char file[] = "a aaaaaaaa admin\na bbbbbbbb admin\nb cccccccc admin";
+    const struct access_sources from = {"f", file, strlen(file), NULL, "read=*"};
+    struct access_tokens *old, *t;
+    long n_live = heap_live();
+    assert_int_equal(access_tokens_new(&from, &old, NULL), 0);
+    access_track_usage(old, NULL);
+    request(old, "aaaaaaaa", 1, 10);
+    request(old, "aaaaaaaa", 2, 20);
+    request(old, "bbbbbbbb", 1, 30);
+    request(old, "cccccccc", 3, 40);
+    request(old, NULL, 4, 50);
+    request(old, "unknown", 5, 60);
+    assert_string_equal(uses_of(old, "b"), "fd00::3=40 ");
+    assert_string_equal(uses_of(old, "anonymous"), "untracked");
+
+    assert_int_equal(parse("a dddddddd admin\nc cccccccc admin", &t, NULL), 0);
+    access_track_usage(t, old);
+    access_tokens_free(old);
+    assert_string_equal(uses_of(t, "a"), "fd00::2=20 fd00::1=30 ");
+    assert_string_equal(uses_of(t, "b"), "untracked");
+    assert_string_equal(uses_of(t, "c"), "");
+    assert_string_equal(uses_of(NULL, "a"), "untracked");
+    access_tokens_free(t);
+    assert_int_equal(heap_live(), n_live);
+}
+
+static void new_address_replaces_the_longest_idle_one_at_the_limit(void **state)
+{
+    struct access_tokens *t;
+    assert_int_equal(parse("a aaaaaaaa admin", &t, NULL), 0);
+    access_track_usage(t, NULL);
+    for (unsigned host = 1; host <= USAGE_ADDRESSES_MAX; host++)
+        request(t, "aaaaaaaa", host, host);
+    assert_string_equal(uses_of(t, "a"), "fd00::1=1 fd00::2=2 fd00::3=3 ");
+    request(t, "aaaaaaaa", 1, 9000);
+    request(t, "aaaaaaaa", 0, 9001);
+    assert_string_equal(uses_of(t, "a"), "fd00::3=3 fd00::4=4 fd00::5=5 ");
+    request(t, "aaaaaaaa", 2, 9002);
+    assert_string_equal(uses_of(t, "a"), "fd00::4=4 fd00::5=5 fd00::6=6 ");
+    access_tokens_free(t);
+}
+
+static void usage_is_skipped_if_memory_runs_out(void **state)
+{
+    long n_live = heap_live();
+    bool has_failed = true;
+    for (unsigned n = 0; has_failed; n++) {
+        struct access_tokens *t;
+        assert_int_equal(parse("a aaaaaaaa admin", &t, NULL), 0);
+        heap_fail_at(n);
+        access_track_usage(t, NULL);
+        request(t, "aaaaaaaa", 1, 10);
+        has_failed = heap_reset();
+        assert_int_equal(strcmp(uses_of(t, "a"), "fd00::1=10 ") != 0, has_failed);
+        access_tokens_free(t);
+        assert_int_equal(heap_live(), n_live);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -221,6 +331,10 @@ int main(void)
         cmocka_unit_test(only_the_pattern_for_all_services_matches_an_overlong_name),
         cmocka_unit_test(errors_in_any_source_are_reported_despite_valid_others),
         cmocka_unit_test(failed_allocation_is_an_error_and_leaks_nothing),
+        cmocka_unit_test(write_rights_are_found_by_client_and_by_name),
+        cmocka_unit_test(usage_belongs_to_the_name_and_survives_a_reload),
+        cmocka_unit_test(new_address_replaces_the_longest_idle_one_at_the_limit),
+        cmocka_unit_test(usage_is_skipped_if_memory_runs_out),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,7 +4,8 @@ unit_tests += \
 	tests/unit/model/registry/test_protection \
 	tests/unit/model/registry/test_quota \
 	tests/unit/model/registry/test_reload \
-	tests/unit/model/registry/test_scale
+	tests/unit/model/registry/test_scale \
+	tests/unit/model/registry/test_silence
 
 tests_unit_model_registry_test_check_SOURCES = tests/unit/model/registry/test_check.c $(heap)
 tests_unit_model_registry_test_check_LDFLAGS = $(WRAP_HEAP)
@@ -17,3 +18,5 @@ tests_unit_model_registry_test_reload_SOURCES = tests/unit/model/registry/test_r
 tests_unit_model_registry_test_reload_LDFLAGS = $(WRAP_HEAP)
 tests_unit_model_registry_test_scale_SOURCES = tests/unit/model/registry/test_scale.c $(heap)
 tests_unit_model_registry_test_scale_LDFLAGS = $(WRAP_HEAP)
+tests_unit_model_registry_test_silence_SOURCES = tests/unit/model/registry/test_silence.c $(heap) $(registry_fixture)
+tests_unit_model_registry_test_silence_LDFLAGS = $(WRAP_HEAP)

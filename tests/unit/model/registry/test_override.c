@@ -250,6 +250,47 @@ static void host_selects_instances_by_any_of_their_names(void **state)
     assert_host_has("db.example.com", "d");
 }
 
+static void token_at_host_selects_what_its_clients_there_have_registered(void **state)
+{
+    run("register web a 10.0.5.1 80 keeper=ci@North");
+    run("register web b 10.0.5.1 81 keeper=ci.19@north author=remote:ci.19");
+    run("register web c 10.0.5.1 82 keeper=ci2@north");
+    run("register web d 10.0.5.1,fd00::1 83 author=remote:ci.90");
+    run("register web e 10.0.5.1 84");
+    run("register web f 10.0.5.1 85 keeper=ci.@north");
+    assert_host_has("ci@NORTH", "ab");
+    assert_host_has("ci.3@north", "ab");
+    assert_host_has("ci2@north", "c");
+    assert_host_has("ci.@north", "f");
+    assert_host_has("ci@10.0.5.1", "d");
+    assert_host_has("ci@FD00:0::1", "d");
+    assert_host_has("ops@10.0.5.1", "");
+}
+
+static void token_at_host_needs_a_valid_token_name(void **state)
+{
+    static const char *const invalid[] = {"@north", " a@north", "a/b@north", "a\x7f@north", "a@", "a@10.0.0.l"};
+    static const char *const unchanged[] = {"!~@north", "a@b@north", ".1@north", "12@north"};
+    struct override_host host;
+    char text[512];
+    for (size_t i = 0; i < ARRAY_LEN(invalid); i++)
+        assert_int_equal(override_host_parse(invalid[i], &host, NULL), ERR_BADARG);
+    for (size_t i = 0; i < ARRAY_LEN(unchanged); i++) {
+        assert_int_equal(override_host_parse(unchanged[i], &host, NULL), 0);
+        assert_string_equal(host.text, unchanged[i]);
+        assert_string_equal(host.text + host.prefix_len, "north");
+    }
+    snprintf(text, sizeof(text), "%s@north", letters(OVERRIDE_TOKEN_MAX + 1));
+    assert_int_equal(override_host_parse(text, &host, NULL), ERR_BADARG);
+    assert_int_equal(override_host_parse(text + 1, &host, NULL), 0);
+
+    const char *x = letters(62);
+    snprintf(text, sizeof(text), "%.62s@%.62s.%.62s.%.62s.ab", x, x, x, x);
+    assert_int_equal(strlen(text), sizeof(host.text));
+    assert_int_equal(override_host_parse(text, &host, NULL), ERR_BADARG);
+    assert_int_equal(override_host_parse(text + 1, &host, NULL), 0);
+}
+
 static void drain_follows_the_addresses_of_a_host_name(void **state)
 {
     run("register web a db.example.com 80");
@@ -503,6 +544,8 @@ int main(void)
         TEST(longest_names_and_values_fit),
         TEST(kinds_are_found_by_their_whole_name),
         TEST(host_selects_instances_by_any_of_their_names),
+        TEST(token_at_host_selects_what_its_clients_there_have_registered),
+        TEST(token_at_host_needs_a_valid_token_name),
         TEST(drain_follows_the_addresses_of_a_host_name),
         TEST(several_changes_are_applied_together),
         TEST(drain_reevaluates_protection_mode),

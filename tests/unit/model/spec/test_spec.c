@@ -454,6 +454,89 @@ static void test_allocation_failure(void **state)
     assert_int_equal(heap_live(), live);
 }
 
+static void test_tags_that_are_dns_names(void **state)
+{
+    static const struct {
+        const char *tag;
+        bool is_name, is_plain;
+    } rows[] = {
+        {"a", true, true},
+        {"v1.2-rc_1", true, true},
+        {"k=v", true, true},
+        {"a.peers", true, true},
+        {"_a", true, false},
+        {"a_", true, false},
+        {"a._b", true, false},
+        {"a_.b", true, false},
+        {"_http._tcp", true, false},
+        {"_http._tcp.peers", false, false},
+        {"", false, false},
+        {"a.", false, false},
+        {"a..b", false, false},
+        {"-a", false, false},
+        {"a=", false, false},
+        {"a-.b", false, false},
+        {"a b", false, false},
+        {"1.2.3.4.5.6.7.8.9.10.11.12.13.14.15.16", true, true},
+        {"1.2.3.4.5.6.7.8.9.10.11.12.13.14.15.16.17", false, false},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        if (tag_is_name(rows[i].tag) != rows[i].is_name || tag_is_plain_name(rows[i].tag) != rows[i].is_plain)
+            fail_msg("%s", rows[i].tag);
+
+    char tag[TAG_NAME_MAX + 2];
+    assert_string_equal(tag_fold("_A_b._C_.D", tag), "_a-b._c-.d");
+    snprintf(tag, sizeof(tag), "%064d", 0);
+    assert_false(tag_is_name(tag));
+    assert_true(tag_is_name(tag + 1));
+    snprintf(tag, sizeof(tag), "%063d.%063d.%063d.%058d", 0, 0, 0, 0);
+    assert_false(tag_is_name(tag));
+    assert_true(tag_is_name(tag + 1));
+}
+
+static void test_borrowed_tags(void **state)
+{
+    static const char *const registered[] = {"Fixed"};
+    static const char *const checks[] = {"tcp://", "http://:80/ tag=Primary"};
+    static const char *const offered[] = {"blue", "fixed", "primary", "not a name", "blue", "green"};
+    struct spec_input in = minimal_input();
+    in.tags = registered;
+    in.n_tags = 1;
+    struct instance_spec *unchecked = make(&in);
+    in.checks = checks;
+    in.n_checks = 2;
+    struct instance_spec *checked = make(&in);
+    in.n_checks = 1;
+    struct instance_spec *untagged = make(&in);
+    const struct check_spec *tag_check = &checked->more->checks[1];
+    const struct {
+        const struct instance_spec *spec;
+        const struct check_spec *fallback;
+        const char *tags;
+    } rows[] = {
+        {checked, NULL, "blue,green"},
+        {unchecked, tag_check, "blue,green"},
+        {unchecked, NULL, "blue,primary,green"},
+        {unchecked, &checked->more->checks[0], "blue,primary,green"},
+        {untagged, tag_check, "blue,primary,green"},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        char tags[CHECK_TAGS_SIZE] = "";
+        for (size_t k = 0; k < ARRAY_LEN(offered); k++)
+            check_tags_borrow(tags, rows[i].spec, rows[i].fallback, offered[k]);
+        assert_string_equal(tags, rows[i].tags);
+    }
+
+    char nearly_full[CHECK_TAGS_SIZE] = "";
+    memset(nearly_full, 'x', CHECK_TAGS_SIZE - 4);
+    check_tags_borrow(nearly_full, unchecked, NULL, "ab");
+    check_tags_borrow(nearly_full, unchecked, NULL, "c");
+    assert_string_equal(strchr(nearly_full, ','), ",c");
+    spec_unref(unchecked);
+    spec_unref(checked);
+    spec_unref(untagged);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -472,6 +555,8 @@ int main(void)
         cmocka_unit_test(test_allocation_failure),
         cmocka_unit_test(test_regions),
         cmocka_unit_test(test_invalid_regions),
+        cmocka_unit_test(test_tags_that_are_dns_names),
+        cmocka_unit_test(test_borrowed_tags),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

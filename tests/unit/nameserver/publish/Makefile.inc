@@ -1,20 +1,26 @@
 unit_tests += \
+	tests/unit/nameserver/publish/test_added_names \
 	tests/unit/nameserver/publish/test_cache \
 	tests/unit/nameserver/publish/test_interleaving \
 	tests/unit/nameserver/publish/test_large \
+	tests/unit/nameserver/publish/test_membership \
 	tests/unit/nameserver/publish/test_moving_names \
 	tests/unit/nameserver/publish/test_publish \
 	tests/unit/nameserver/publish/test_regions \
 	tests/unit/nameserver/publish/test_reload \
 	tests/unit/nameserver/publish/test_reverse \
 	tests/unit/nameserver/publish/test_spillover \
-	tests/unit/nameserver/publish/test_threads
+	tests/unit/nameserver/publish/test_threads \
+	tests/unit/nameserver/publish/test_virtual
 
+tests_unit_nameserver_publish_test_added_names_SOURCES = tests/unit/nameserver/publish/test_added_names.c $(heap) $(dns_fixture)
+tests_unit_nameserver_publish_test_added_names_LDFLAGS = $(WRAP_HEAP)
 tests_unit_nameserver_publish_test_cache_SOURCES = tests/unit/nameserver/publish/test_cache.c $(heap) $(dns_fixture)
 tests_unit_nameserver_publish_test_cache_LDFLAGS = $(WRAP_HEAP)
 tests_unit_nameserver_publish_test_interleaving_SOURCES = tests/unit/nameserver/publish/test_interleaving.c tests/lib/c/suspend.h $(dns_fixture)
 tests_unit_nameserver_publish_test_large_SOURCES = tests/unit/nameserver/publish/test_large.c $(heap) $(dns_fixture)
 tests_unit_nameserver_publish_test_large_LDFLAGS = $(WRAP_HEAP)
+tests_unit_nameserver_publish_test_membership_SOURCES = tests/unit/nameserver/publish/test_membership.c $(dns_fixture)
 tests_unit_nameserver_publish_test_moving_names_SOURCES = tests/unit/nameserver/publish/test_moving_names.c $(dns_fixture)
 tests_unit_nameserver_publish_test_moving_names_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=lookup_instance,--wrap=source_select
 tests_unit_nameserver_publish_test_publish_SOURCES = tests/unit/nameserver/publish/test_publish.c $(heap) $(dns_fixture)
@@ -27,3 +33,5 @@ tests_unit_nameserver_publish_test_reverse_SOURCES = tests/unit/nameserver/publi
 tests_unit_nameserver_publish_test_reverse_LDFLAGS = $(WRAP_HEAP)
 tests_unit_nameserver_publish_test_spillover_SOURCES = tests/unit/nameserver/publish/test_spillover.c $(dns_fixture)
 tests_unit_nameserver_publish_test_threads_SOURCES = tests/unit/nameserver/publish/test_threads.c tests/lib/c/suspend.h $(dns_fixture)
+tests_unit_nameserver_publish_test_virtual_SOURCES = tests/unit/nameserver/publish/test_virtual.c $(heap) $(dns_fixture)
+tests_unit_nameserver_publish_test_virtual_LDFLAGS = $(WRAP_HEAP)

@@ -242,6 +242,41 @@ static void regions_must_exist_and_have_distinct_subnets(void **state)
     config_reject(text, "t.conf:65: too many regions: at most 64");
 }
 
+static void two_virtual_addresses_of_a_name_and_family_are_halves(void **state)
+{
+    struct config *c = config_accept("[service My_DB]\nvirtual = 198.18.0.1:80, Read_Only=198.18.0.2:81, "
+                                     "[fd00::1]:80, 198.18.0.3:80\n");
+    const struct config_virtual *v = c->services[0].virtuals;
+    assert_int_equal(c->services[0].n_virtuals, 4);
+    assert_string_equal(v[0].name, "virtual.my_db");
+    assert_string_equal(v[1].name, "virtual.read_only.my_db");
+    assert_string_equal(v[1].service, "my-db");
+    assert_string_equal(v[1].tag, "read-only");
+    assert_int_equal(v[0].part, VIRTUAL_FIRST_HALF);
+    assert_int_equal(v[1].part, VIRTUAL_WHOLE);
+    assert_int_equal(v[2].part, VIRTUAL_WHOLE);
+    assert_int_equal(v[3].part, VIRTUAL_SECOND_HALF);
+    config_free(c);
+}
+
+static void virtual_addresses_must_be_consistent(void **state)
+{
+    config_reject("[service a]\nvirtual = 198.18.0.1:80, [fd00::1]:81\n",
+                  "t.conf:2: [service a] virtual: all addresses of virtual.a must have the same port");
+    config_reject("[service a]\nvirtual = 198.18.0.1:80, 198.18.0.2:80, 198.18.0.3:80\n",
+                  "t.conf:2: [service a] virtual: virtual.a can have at most two IPv4 and two IPv6 addresses");
+    config_reject("[service a]\nvirtual = 198.18.0.1:80, x=198.18.0.2:80\n[service b]\nvirtual = 198.18.0.2:81\n",
+                  "t.conf:4: [service b] virtual: 198.18.0.2 is already the address of virtual.x.a");
+    config_reject("[service a]\nvirtual = x.y=198.18.0.1:80\n",
+                  "t.conf:2: [service a] virtual: invalid tag \"x.y\": expected one DNS label, such as primary");
+    config_expect("[service a.b]\nvirtual = 198.18.0.1:80\n", false);
+    for (int len = 63; len <= 64; len++) {
+        char text[128];
+        snprintf(text, sizeof(text), "[service a]\nvirtual = %0*d=198.18.0.1:80\n", len, 0);
+        config_expect(text, len == 63);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -258,6 +293,8 @@ int main(void)
         cmocka_unit_test(lease_limits_must_be_consistent),
         cmocka_unit_test(ttl_must_not_be_below_ttl_min),
         cmocka_unit_test(script_check_requires_script_section),
+        cmocka_unit_test(two_virtual_addresses_of_a_name_and_family_are_halves),
+        cmocka_unit_test(virtual_addresses_must_be_consistent),
     };
     return cmocka_run_group_tests_name("config rules", tests, NULL, NULL);
 }
