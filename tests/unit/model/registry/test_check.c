@@ -173,6 +173,98 @@ static void test_silent_consul_ttl_is_critical_since_registration(void **state)
     }
 }
 
+static void test_provisional_failure_waits_for_the_patience(void **state)
+{
+    const struct check_spec spec = {.type = CHECK_TTL};
+    struct check_state c = {.status = CHECK_PASSING};
+    struct check_result r = {.status = CHECK_CRITICAL,
+                             .is_immediate = true,
+                             .is_provisional = true,
+                             .duration_ms = 9999,
+                             .patience_ms = 10000};
+    assert_false(check_step(&c, &spec, &r, 50000));
+    assert_true(c.is_provisional);
+    assert_int_equal(c.failing_s, 9);
+    r.duration_ms++;
+    assert_true(check_step(&c, &spec, &r, 90000));
+    assert_int_equal(c.failing_s, FAILING_MAX_S);
+}
+
+static void test_inconclusive_result_keeps_only_an_uncontested_tag(void **state)
+{
+    const struct check_spec spec = {.type = CHECK_TTL, .has_tag = true};
+    const struct check_result passing = {.status = CHECK_PASSING, .is_immediate = true};
+    const struct check_result unsure = {.status = CHECK_WARNING, .is_immediate = true, .is_inconclusive = true};
+    struct check_state c = {.status = CHECK_NONE};
+    assert_true(check_step(&c, &spec, &unsure, 0));
+    c.is_contested = true;
+    assert_true(check_step(&c, &spec, &passing, 0)); /* A success ends the contest. */
+    assert_false(check_step(&c, &spec, &unsure, 0));
+    assert_true(c.is_inconclusive);
+    c.is_contested = true;
+    assert_true(check_step(&c, &spec, &unsure, 0));
+}
+
+static void test_failure_is_fast_until_the_patience_would_have_ended(void **state)
+{
+    const struct check_spec adaptive = {.type = CHECK_TCP, .is_adaptive = true, .rise = 2, .fall = 1};
+    const struct check_spec fixed = {.type = CHECK_TCP, .rise = 2, .fall = 1};
+    const struct check_result refused = {.status = CHECK_CRITICAL, .kind = FAILURE_REFUSED, .patience_ms = 1000};
+    struct check_state c = {.status = CHECK_PASSING};
+    assert_false(check_step(&c, &adaptive, &refused, 5000));
+    assert_false(check_step(&c, &adaptive, &refused, 5999));
+    assert_false(check_has_failed_fast(&c, &adaptive, 5999));
+    assert_true(check_step(&c, &adaptive, &refused, 6000));
+    assert_true(check_has_failed_fast(&c, &adaptive, 4999 + CHECK_PATIENCE_MS));
+    assert_false(check_has_failed_fast(&c, &adaptive, 5000 + CHECK_PATIENCE_MS));
+    assert_false(check_has_failed_fast(&c, &fixed, 6000));
+    assert_false(check_step(&c, &adaptive, &(struct check_result){.status = CHECK_PASSING}, 7000));
+    assert_false(check_has_failed_fast(&c, &adaptive, 7000));
+}
+
+/* A target that alternates between the two kinds of timeout must not postpone its removal for ever. */
+static void test_only_the_first_lost_handshakes_are_discounted(void **state)
+{
+    const struct check_spec spec = {.type = CHECK_HTTP, .is_adaptive = true};
+    struct check_result r = {.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .patience_ms = 10000};
+    struct check_state c = {.status = CHECK_PASSING};
+    uint64_t now_s = 0;
+    for (; now_s < 60; now_s++) {
+        r.timeout = now_s % 2 == 0 ? TIMEOUT_CONNECT : TIMEOUT_RESPONSE;
+        if (check_step(&c, &spec, &r, now_s * 1000))
+            break;
+    }
+    assert_int_equal(now_s, 13);
+}
+
+static void assert_command(const struct check_report *report, const char *expected)
+{
+    struct report_command c;
+    char text[128] = "";
+    size_t n = report_command_init(&c, "web", "a", report);
+    for (size_t i = 0; i < n; i++)
+        strcat(strcat(text, i > 0 ? " " : ""), c.argv[i]);
+    assert_string_equal(text, expected);
+}
+
+static void test_report_has_only_the_options_that_the_server_knows(void **state)
+{
+    struct check_report report = {.status = CHECK_CRITICAL,
+                                  .failure = FAILURE_TIMEOUT,
+                                  .public_len = 2,
+                                  .is_provisional = true,
+                                  .failing_s = 12,
+                                  .note = "slow",
+                                  .check = "1"};
+    assert_command(&report, "REPORT web a critical slow CHECK 1 FAILURE timeout FAILING 12 PUBLIC 2");
+    check_report_downgrade(&report);
+    assert_command(&report, "REPORT web a critical slow CHECK 1");
+    assert_command(&(struct check_report){.status = CHECK_PASSING}, "REPORT web a passing");
+    assert_int_equal(failure_kind_parse("TIMEOUT"), FAILURE_TIMEOUT);
+    assert_int_equal(failure_kind_parse("error"), FAILURE_ERROR);
+    assert_int_equal(failure_kind_parse("other"), FAILURE_NONE);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -185,6 +277,11 @@ int main(void)
         cmocka_unit_test(test_output_is_truncated),
         cmocka_unit_test(test_allocation_failure),
         cmocka_unit_test(test_silent_consul_ttl_is_critical_since_registration),
+        cmocka_unit_test(test_provisional_failure_waits_for_the_patience),
+        cmocka_unit_test(test_inconclusive_result_keeps_only_an_uncontested_tag),
+        cmocka_unit_test(test_failure_is_fast_until_the_patience_would_have_ended),
+        cmocka_unit_test(test_only_the_first_lost_handshakes_are_discounted),
+        cmocka_unit_test(test_report_has_only_the_options_that_the_server_knows),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

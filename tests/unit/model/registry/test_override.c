@@ -258,6 +258,9 @@ static void token_at_host_selects_what_its_clients_there_have_registered(void **
     run("register web d 10.0.5.1,fd00::1 83 author=remote:ci.90");
     run("register web e 10.0.5.1 84");
     run("register web f 10.0.5.1 85 keeper=ci.@north");
+    run("register web g 10.0.5.1 86 keeper=ci.x@north");
+    run("register web h 10.0.5.2 80 author=remote:ci");
+    assert_host_has("ci@10.0.5.2", "h");
     assert_host_has("ci@NORTH", "ab");
     assert_host_has("ci.3@north", "ab");
     assert_host_has("ci2@north", "c");
@@ -270,7 +273,7 @@ static void token_at_host_selects_what_its_clients_there_have_registered(void **
 static void token_at_host_needs_a_valid_token_name(void **state)
 {
     static const char *const invalid[] = {"@north", " a@north", "a/b@north", "a\x7f@north", "a@", "a@10.0.0.l"};
-    static const char *const unchanged[] = {"!~@north", "a@b@north", ".1@north", "12@north"};
+    static const char *const unchanged[] = {"!~@north", "a@b@north", ".1@north", "12@north", "web12@north"};
     struct override_host host;
     char text[512];
     for (size_t i = 0; i < ARRAY_LEN(invalid); i++)
@@ -280,7 +283,7 @@ static void token_at_host_needs_a_valid_token_name(void **state)
         assert_string_equal(host.text, unchanged[i]);
         assert_string_equal(host.text + host.prefix_len, "north");
     }
-    snprintf(text, sizeof(text), "%s@north", letters(OVERRIDE_TOKEN_MAX + 1));
+    snprintf(text, sizeof(text), "%.100s@north", letters(OVERRIDE_TOKEN_MAX + 1));
     assert_int_equal(override_host_parse(text, &host, NULL), ERR_BADARG);
     assert_int_equal(override_host_parse(text + 1, &host, NULL), 0);
 

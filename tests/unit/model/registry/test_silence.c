@@ -1,5 +1,5 @@
-/* Tests what the registry reports about silent clients, and how patient it is with failing checks. The transcripts
- * silence*.txt in tests/sim/registry specify the timelines. */
+/* Tests what the registry reports about silent clients, how it treats replaced ones, and how patient it is with
+ * failing checks. The transcripts silence*.txt in tests/sim/registry specify the timelines. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "model/registry/health/fail_fast.h"
 #include "model/registry/served.h"
 #include "model/spec/attribute.h"
 #include "tests/lib/c/heap.h"
@@ -309,6 +310,84 @@ static void other_cluster_is_better_than_an_unconfirmed_instance(void **state)
     assert_true(is_served("b")); /* It still waits for its first probe. */
 }
 
+static void lease_is_extended_in_steps_until_another_client_claims_the_port(void **state)
+{
+    keep("a", 1, "ttl=5s");
+    run("at 4s");
+    run("probe web a 0 passing");
+    assert_non_null(strstr(run("at 36s"), "lease of web/a ends at 45."));
+    run("register db x 10.0.0.1 97 ttl=0");
+    run("at 46s");
+    assert_false(is_served("a"));
+}
+
+static void portless_instance_yields_to_a_confirmed_one_in_a_mass_silence(void **state)
+{
+    run("register web a 10.0.0.1 0 holder=a keeper=t@h1 " SOON_SILENT);
+    keep("b", 2, SOON_SILENT);
+    run("at 7s");
+    run("probe web b 0 passing");
+    run("at 45s");
+    assert_false(is_served("a"));
+    assert_true(is_served("b"));
+}
+
+static void failing_tag_check_does_not_cast_doubt_on_the_instance(void **state)
+{
+    keep("a", 1, SOON_SILENT " check=\"http://:80/ tag=primary\"");
+    run("at 7s");
+    run("probe web a 0 critical");
+    assert_int_equal(instance("a")->state, STATE_PASSING);
+    assert_int_equal(patience_ms("a", FAILURE_ERROR), 0);
+}
+
+static void lost_instance_does_not_count_for_its_host(void **state)
+{
+    run("section web protect=50 time=1h");
+    keep("a", 1, "ttl=10s");
+    run("at 7s");
+    run("probe web a 0 critical \"connection refused\"");
+    run("at 30s");
+    assert_int_equal(instance("a")->state, STATE_LOST);
+    assert_string_equal(hosts(), "0 of 0; h1 heard 0");
+}
+
+/* ── holders ── */
+
+static void replaced_client_cannot_disturb_its_successor(void **state)
+{
+    keep("a", 1, HEARD);
+    run("register web a 10.0.0.1 97 holder=next");
+    assert_non_null(strstr(run("drain web a holder=a"), ": ok"));
+    assert_non_null(strstr(run("deregister web a holder=a"), ": ok"));
+    assert_non_null(strstr(run("renew web a holder=a"), "another client has registered the id"));
+    assert_true(is_served("a"));
+}
+
+static void holder_outlasts_a_registration_of_the_same_endpoint(void **state)
+{
+    keep("a", 1, HEARD);
+    run("register web a 10.0.0.1 97 weight=2");
+    assert_string_equal(attribute_text(instance("a")->spec, ATTRIBUTE_HOLDER), "a");
+    run("register web a 10.0.0.1 98");
+    assert_null(attribute_text(instance("a")->spec, ATTRIBUTE_HOLDER));
+}
+
+static void restart_ends_the_drain_of_a_client_but_not_of_an_operator(void **state)
+{
+    keep("a", 1, HEARD);
+    assert_null(strstr(run("drain web a holder=a"), "safe in")); /* Clients have nowhere else to go. */
+    keep("a", 1, HEARD);
+    assert_true(is_served("a"));
+    assert_non_null(strstr(run("drain web a"), "safe in"));
+    run("drain web a holder=a");
+    keep("a", 1, HEARD);
+    assert_false(is_served("a"));
+    run("undrain web a");
+    keep("b", 2, HEARD " check=tcp://");
+    assert_non_null(strstr(run("drain web a holder=a"), "safe in")); /* The other instance is about to start. */
+}
+
 /* ── patience ── */
 
 static void last_imported_instance_leaves_only_if_its_open_port_closes(void **state)
@@ -364,6 +443,61 @@ static void last_instance_with_a_tag_gets_the_full_timeout(void **state)
     assert_int_equal(patience_ms("a", FAILURE_REFUSED), CHECK_PATIENCE_MS);
 }
 
+static void failed_instances_reduce_the_margin_unless_a_refusal_can_fail_over(void **state)
+{
+    run("register web a 10.0.0.1 80 ttl=0 check=tcp://");
+    run("probe web a 0 passing");
+    assert_false(instance_may_fail_fast(instance("a"), FAILURE_REFUSED));
+    f.policy.failover[0] = 1;
+    run("options slice=1000");
+    assert_true(instance_may_fail_fast(instance("a"), FAILURE_REFUSED));
+    run("register web b 10.0.0.2 80 ttl=0");
+    run("register web c 10.0.0.3 80 ttl=0 check=\"ttl 1d\"");
+    assert_true(instance_may_fail_fast(instance("a"), FAILURE_TIMEOUT));
+    run("report web c passing");
+    run("report web c critical");
+    assert_false(instance_may_fail_fast(instance("a"), FAILURE_TIMEOUT));
+    assert_true(instance_may_store_failure(instance("c"), FAILURE_TIMEOUT));
+}
+
+static void instance_has_failed_fast_if_all_its_failed_health_checks_have(void **state)
+{
+    enum failure_kind kind = FAILURE_NONE;
+    run("register web a 10.0.0.1 80 ttl=0 check=\"http://:80/ tag=x\" check=tcp:// check=\"tcp://:81 fall=1\"");
+    run("register web b 10.0.0.2 80 ttl=0");
+    run("probe web a 0 critical");
+    run("probe web a 1 passing");
+    run("probe web a 2 passing");
+    assert_false(instance_has_failed_fast(instance("a"), f.now_ms, &kind));
+    for (int i = 1; i <= 3; i++) {
+        run("at %ds", 3 * i);
+        run("probe web a 1 critical timeout");
+    }
+    assert_true(instance_has_failed_fast(instance("a"), f.now_ms, &kind));
+    assert_int_equal(kind, FAILURE_TIMEOUT);
+    run("probe web a 1 critical \"connection refused\"");
+    assert_true(instance_has_failed_fast(instance("a"), f.now_ms, &kind));
+    assert_int_equal(kind, FAILURE_REFUSED);
+    run("probe web a 2 critical");
+    assert_false(instance_has_failed_fast(instance("a"), f.now_ms, &kind));
+}
+
+static void pending_write_that_keeps_a_tag_leaves_its_holder_a_substitute(void **state)
+{
+    static const char *const tags[] = {"tag=blue", "check=\"http://:81/ tag=blue\""};
+    for (size_t i = 0; i < ARRAY_LEN(tags); i++) {
+        restart();
+        run("register web a 10.0.0.1 80 ttl=0 check=tcp:// tag=blue");
+        run("register web b 10.0.0.2 80 ttl=0 check=\"http://:80/ tag=x\" %s", tags[i]);
+        run("probe web a 0 passing");
+        run("probe web b 1 passing");
+        run("store holding");
+        run("probe web b 0 passing");
+        assert_int_equal(f.n_ops, 1);
+        assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), 0);
+    }
+}
+
 static void tag_check_waits_only_for_a_timeout_of_the_last_holder(void **state)
 {
     run("register web a 10.0.0.1 80 ttl=0 check=\"http://:80/ tag=primary\"");
@@ -394,9 +528,19 @@ int main(void)
         TEST(only_a_new_claim_of_the_same_endpoint_ends_the_stay),
         TEST(unreachable_instance_stays_unless_another_node_confirms_one),
         TEST(other_cluster_is_better_than_an_unconfirmed_instance),
+        TEST(lease_is_extended_in_steps_until_another_client_claims_the_port),
+        TEST(portless_instance_yields_to_a_confirmed_one_in_a_mass_silence),
+        TEST(failing_tag_check_does_not_cast_doubt_on_the_instance),
+        TEST(lost_instance_does_not_count_for_its_host),
+        TEST(replaced_client_cannot_disturb_its_successor),
+        TEST(holder_outlasts_a_registration_of_the_same_endpoint),
+        TEST(restart_ends_the_drain_of_a_client_but_not_of_an_operator),
         TEST(last_imported_instance_leaves_only_if_its_open_port_closes),
         TEST(timeouts_are_excused_only_in_a_mass_silence),
         TEST(last_instance_with_a_tag_gets_the_full_timeout),
+        TEST(failed_instances_reduce_the_margin_unless_a_refusal_can_fail_over),
+        TEST(instance_has_failed_fast_if_all_its_failed_health_checks_have),
+        TEST(pending_write_that_keeps_a_tag_leaves_its_holder_a_substitute),
         TEST(tag_check_waits_only_for_a_timeout_of_the_last_holder),
     };
     return cmocka_run_group_tests_name("silence", tests, NULL, NULL);

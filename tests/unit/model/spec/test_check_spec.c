@@ -292,6 +292,33 @@ static void test_random_specs_round_trip(void **state)
     assert_true(accepted > 100);
 }
 
+static void test_only_tcp_and_tls_have_a_stream_payload(void **state)
+{
+    static const struct {
+        const char *text;
+        bool has_payload;
+    } rows[] = {
+        {"tcp://:1 body=a", true},
+        {"tls://:1 match=a", true},
+        {"tcp://:1", false},
+        {"udp://:1 body=a", false},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        char strings[CHECK_STRINGS_MAX];
+        struct check_spec s;
+        assert_int_equal(check_spec_parse(rows[i].text, strings, &s, NULL), 0);
+        assert_int_equal(s.has_stream_payload, rows[i].has_payload);
+    }
+}
+
+static void test_ttl_may_be_at_its_limits(void **state)
+{
+    char strings[CHECK_STRINGS_MAX];
+    struct check_spec s;
+    assert_int_equal(check_spec_parse("ttl 100ms", strings, &s, NULL), 0);
+    assert_int_equal(check_spec_parse("ttl 49d", strings, &s, NULL), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -301,6 +328,8 @@ int main(void)
         cmocka_unit_test(test_limits),
         cmocka_unit_test(test_string_buffer_is_large_enough),
         cmocka_unit_test(test_random_specs_round_trip),
+        cmocka_unit_test(test_only_tcp_and_tls_have_a_stream_payload),
+        cmocka_unit_test(test_ttl_may_be_at_its_limits),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

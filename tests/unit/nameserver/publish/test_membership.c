@@ -1,4 +1,4 @@
-/* Tests what the publisher tells LIST and EXPLAIN about the names of an instance. */
+/* Tests how the publisher describes the names of an instance for LIST and EXPLAIN. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

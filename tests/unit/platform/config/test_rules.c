@@ -277,6 +277,24 @@ static void virtual_addresses_must_be_consistent(void **state)
     }
 }
 
+static void host_is_a_name_or_an_address_with_an_optional_port(void **state)
+{
+    static const char *const invalid[] = {"", ":1", "a b", "[a]", "[::1", "::1", "a:0", "a:"};
+    size_t len = 0;
+    uint16_t port = 7;
+    for (size_t i = 0; i < ARRAY_LEN(invalid); i++)
+        assert_int_equal(option_host(invalid[i], &len, &port), ERR_BADARG);
+    port = 7;
+    assert_int_equal(option_host("etcd-1.example", &len, &port), 0);
+    assert_true(len == strlen("etcd-1.example") && port == 7);
+    assert_int_equal(option_host("[::1]:2379", &len, &port), 0);
+    assert_true(len == strlen("[::1]") && port == 2379);
+    char overlong[CONFIG_HOST_MAX + 2] = "";
+    memset(overlong, 'a', CONFIG_HOST_MAX + 1);
+    assert_int_equal(option_host(overlong, &len, &port), ERR_BADARG);
+    assert_int_equal(option_host(overlong + 1, &len, &port), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -295,6 +313,7 @@ int main(void)
         cmocka_unit_test(script_check_requires_script_section),
         cmocka_unit_test(two_virtual_addresses_of_a_name_and_family_are_halves),
         cmocka_unit_test(virtual_addresses_must_be_consistent),
+        cmocka_unit_test(host_is_a_name_or_an_address_with_an_optional_port),
     };
     return cmocka_run_group_tests_name("config rules", tests, NULL, NULL);
 }
