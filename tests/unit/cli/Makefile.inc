@@ -2,10 +2,13 @@ unit_tests += \
 	tests/unit/cli/doctor/test_host_files \
 	tests/unit/cli/doctor/test_snippet \
 	tests/unit/cli/export/test_catalog \
+	tests/unit/cli/export/test_follow \
 	tests/unit/cli/export/test_format \
+	tests/unit/cli/export/test_netfilter \
 	tests/unit/cli/export/test_output \
 	tests/unit/cli/export/test_virtual \
 	tests/unit/cli/test_cluster_status \
+	tests/unit/cli/test_commands \
 	tests/unit/cli/test_documents \
 	tests/unit/cli/test_keepalive \
 	tests/unit/cli/test_text
@@ -13,12 +16,22 @@ unit_tests += \
 tests_unit_cli_doctor_test_host_files_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_doctor_test_snippet_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_export_test_catalog_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
+tests_unit_cli_export_test_follow_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
+tests_unit_cli_export_test_follow_LDFLAGS = -Wl,--wrap=clock_mono_ms,--wrap=poll,--wrap=__poll_chk,--wrap=cli_fail \
+	-Wl,--wrap=cli_fail_err,--wrap=client_open,--wrap=client_close,--wrap=client_failover,--wrap=client_call \
+	-Wl,--wrap=client_send,--wrap=client_receive,--wrap=signals_block,--wrap=signals_wait,--wrap=sd_notify_send
 tests_unit_cli_export_test_format_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
+tests_unit_cli_export_test_netfilter_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
+tests_unit_cli_export_test_netfilter_LDFLAGS = -Wl,--wrap=clock_mono_ms,--wrap=cli_fail,--wrap=execvp,--wrap=socket \
+	-Wl,--wrap=bind,--wrap=connect,--wrap=getsockopt,--wrap=setsockopt
 tests_unit_cli_export_test_output_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_export_test_virtual_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_export_test_virtual_LDFLAGS = -Wl,--wrap=clock_mono_ms,--wrap=cli_fail,--wrap=client_call \
 	-Wl,--wrap=getifaddrs,--wrap=freeifaddrs,--wrap=file_read,--wrap=file_replace
 tests_unit_cli_test_cluster_status_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
+tests_unit_cli_test_commands_LDADD = $(rollcall_LDADD) $(CMOCKA_LIBS)
+tests_unit_cli_test_commands_LDFLAGS = -Wl,--wrap=client_open,--wrap=client_call,--wrap=client_send \
+	-Wl,--wrap=client_may_use,--wrap=sleep,--wrap=netfilter_check_rules,--wrap=getifaddrs
 tests_unit_cli_test_documents_SOURCES = tests/unit/cli/test_documents.c $(source_file)
 tests_unit_cli_test_documents_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_test_keepalive_SOURCES = tests/unit/cli/test_keepalive.c $(client_network)

@@ -94,6 +94,33 @@ static void missing_etcd_rights_produce_warnings(void **state)
     assert_null(strstr(render("compaction_failing:\r\n" MEMBER("1", "restricted=0,failing="), as_text), "warning"));
 }
 
+static void clocks_and_partitions_produce_warnings(void **state)
+{
+    char reply[] = "*3\r\n%2\r\n+name\r\n+a\r\n+clock_ahead_seconds\r\n:7\r\n%1\r\n+name\r\n+b\r\n"
+                   "%2\r\n+name\r\n+c\r\n+clock_behind_seconds\r\n:9\r\n";
+    struct reply_source source;
+    reply_source_init(&source, read_all, reply);
+    assert_int_equal(reply_read(&source, &nodes, NULL), 0);
+    const char *text = render("relay:b\r\npartition:no route to c\r\n", as_text);
+    reply_fini(&nodes);
+    assert_non_null(strstr(text, "receives changes through the node b\n"));
+    assert_non_null(strstr(text, "\nwarning: network partition: no route to c; "));
+    assert_non_null(strstr(text, "\nwarning: the clock of node a is 7 s ahead of the cluster's; "));
+    assert_non_null(strstr(text, "\nwarning: the clock of node c is 9 s behind the cluster's; "));
+    assert_null(strstr(text, "clock of node b"));
+}
+
+static void members_are_sorted_and_only_plain_integers_become_numbers(void **state)
+{
+    const char *text =
+        render("member0:name=c,a=0,b=12\r\nmember1:name=a,a=007,b=\r\nmembership:name=x\r\nother 1:name=y\r\n"
+               "member2:name=b,a=3.4,b=12345678901234567890\r\n",
+               as_json);
+    assert_non_null(strstr(text, "\"members\":[{\"name\":\"a\",\"a\":\"007\",\"b\":\"\"},"
+                                 "{\"name\":\"b\",\"a\":\"3.4\",\"b\":\"12345678901234567890\"},"
+                                 "{\"name\":\"c\",\"a\":0,\"b\":12}]"));
+}
+
 static void standalone_server_has_no_cluster_status(void **state)
 {
     assert_string_equal(render("store:sqlite\r\nno colon\r\n", as_text), "");
@@ -106,6 +133,8 @@ int main(void)
         cmocka_unit_test(etcd_problems_produce_warnings),
         cmocka_unit_test(missing_etcd_rights_produce_warnings),
         cmocka_unit_test(standalone_server_has_no_cluster_status),
+        cmocka_unit_test(clocks_and_partitions_produce_warnings),
+        cmocka_unit_test(members_are_sorted_and_only_plain_integers_become_numbers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

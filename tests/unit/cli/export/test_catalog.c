@@ -97,6 +97,49 @@ static void service_level_check_is_omitted(void **state)
     catalog_instance_fini(&i);
 }
 
+static void a_check_that_the_server_has_added_is_omitted(void **state)
+{
+    struct catalog_instance i;
+    assert_int_equal(parse("*12\r\n" HEAD "+silent\r\n+probed\r\n+checks\r\n*2\r\n"
+                           "*2\r\n+check\r\n+ttl 15s\r\n*2\r\n+check\r\n+tcp\r\n",
+                           &i, NULL),
+                     0);
+    assert_int_equal(i.spec->n_checks, 1);
+    catalog_instance_fini(&i);
+    assert_int_equal(parse("*10\r\n" HEAD "+silent\r\n+probed\r\n", &i, NULL), 0);
+    assert_int_equal(i.spec->n_checks, 0);
+    catalog_instance_fini(&i);
+}
+
+static void a_stopping_instance_is_copied_without_its_holder(void **state)
+{
+    struct catalog_instance i;
+    assert_int_equal(
+        parse("*16\r\n" HEAD "+lease_ms\r\n:9000\r\n+holder\r\n+h\r\n+stopping\r\n#t\r\n+resolved\r\n*0\r\n", &i, NULL),
+        0);
+    assert_int_equal(attribute_count(i.spec, ATTRIBUTE_HOLDER), 0);
+    assert_true(i.is_stopping);
+    assert_true(i.has_host);
+    catalog_instance_fini(&i);
+}
+
+static void records_are_those_that_the_server_lists(void **state)
+{
+    struct catalog_instance i;
+    assert_int_equal(parse("*16\r\n" HEAD "+served\r\n#t\r\n+srv_weight\r\n:65535\r\n+tags\r\n*2\r\n+x\r\n+y\r\n"
+                           "+records\r\n%2\r\n+\r\n*2\r\n+AAAA\r\n+SRV\r\n+x\r\n*0\r\n",
+                           &i, NULL),
+                     0);
+    assert_int_equal(i.srv_weight, 65535);
+    assert_int_equal(i.records[LISTED_SERVICE], CATALOG_PUBLISHED | LISTED_AAAA | LISTED_SRV);
+    assert_int_equal(i.records[LISTED_FIRST_TAG], CATALOG_PUBLISHED);
+    assert_int_equal(i.records[LISTED_FIRST_TAG + 1], CATALOG_ALL_RECORDS);
+    catalog_instance_fini(&i);
+    assert_int_equal(parse("*10\r\n" HEAD "+srv_weight\r\n:65536\r\n", &i, NULL), 0);
+    assert_int_equal(i.srv_weight, 1);
+    catalog_instance_fini(&i);
+}
+
 static void assert_rejected(const char *resp, const char *reason)
 {
     struct catalog_instance i;
@@ -122,6 +165,9 @@ int main(void)
         cmocka_unit_test(all_attributes_are_parsed),
         cmocka_unit_test(service_level_check_is_omitted),
         cmocka_unit_test(injection_attempts_are_rejected),
+        cmocka_unit_test(a_check_that_the_server_has_added_is_omitted),
+        cmocka_unit_test(records_are_those_that_the_server_lists),
+        cmocka_unit_test(a_stopping_instance_is_copied_without_its_holder),
     };
     return cmocka_run_group_tests_name("cli catalog", tests, NULL, NULL);
 }

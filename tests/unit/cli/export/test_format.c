@@ -6,8 +6,10 @@
 #include <stdint.h>
 
 #include <cmocka.h>
+#include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/xalloc.h"
 #include "cli/export/format.h"
 
@@ -320,6 +322,174 @@ static void underscore_name_is_exported_in_both_spellings(void **state)
                   "ignore\"\n");
 }
 
+/* Ends the zone, and compares its records whose lines contain `part`. */
+static void expect_records(struct format_fixture *b, const char *part, const char *expected)
+{
+    struct buf found = {0};
+    char *rest = NULL;
+    buf_cstr(&b->out);
+    char *records = strstr((char *)b->out.data, "\tNS\t");
+    for (char *line = strtok_r(strchr(records, '\n'), "\n", &rest); line != NULL; line = strtok_r(NULL, "\n", &rest))
+        if (strstr(line, part) != NULL)
+            buf_printf(&found, "%s\n", line);
+    assert_string_equal(buf_cstr(&found), expected);
+    buf_fini(&found);
+    buf_fini(&b->out);
+    buf_fini(&b->warnings);
+}
+
+static void add_tagged(struct format_fixture *b, enum instance_state state, struct spec_input in, const char *tag)
+{
+    in.tags = &tag;
+    in.n_tags = 1;
+    add(b, state, &in);
+}
+
+/* Exports one instance with a tag. */
+static void expect_tag_records(const char *domain, const char *name, const char *tag, const char *part,
+                               const char *expected)
+{
+    struct format_fixture b;
+    setup(&b, &format_zone);
+    b.options.domain = domain;
+    add_tagged(&b, STATE_PASSING, plain, tag);
+    service(&b, name);
+    expect_records(&b, part, expected);
+}
+
+static void only_the_name_all_has_standby_addresses(void **state)
+{
+    static const struct {
+        uint8_t records;
+        const char *expected;
+    } rows[] = {
+        {LISTED_SRV | LISTED_AAAA, "all.web\tIN\tA\t10.0.0.6\nall.web\tIN\tAAAA\t2001:db8::6\n"},
+        {LISTED_SRV | LISTED_A, "all.web\tIN\tA\t10.0.0.6\nall.web\tIN\tAAAA\t2001:db8::6\n"},
+        {CATALOG_ALL_RECORDS, ""},
+    };
+    struct format_fixture b;
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        setup(&b, &format_zone);
+        add(&b, STATE_PASSING, &dual);
+        b.instances[0].records[LISTED_SERVICE] = rows[i].records;
+        service(&b, "web");
+        expect_records(&b, "all.web\tIN\tA", rows[i].expected);
+    }
+    setup(&b, &format_zone);
+    add(&b, STATE_PASSING, &plain);
+    add(&b, STATE_PASSING, &v6);
+    b.instances[0].records[LISTED_SERVICE] = LISTED_SRV | LISTED_A;
+    b.instances[1].records[LISTED_SERVICE] = LISTED_SRV | LISTED_AAAA;
+    service(&b, "web");
+    expect_records(&b, "all.", "all.web\tIN\tCNAME\tweb\n");
+    setup(&b, &format_zone);
+    add(&b, STATE_PASSING, &plain);
+    b.instances[0].records[LISTED_SERVICE] = LISTED_SRV;
+    service(&b, "web");
+    expect_records(&b, "all.", "all.web\tIN\tA\t10.0.0.5\nall.web\tIN\tSRV\t0 1 80 a.web\n");
+}
+
+static void an_unserved_instance_is_only_in_peers_and_its_own_name(void **state)
+{
+    struct format_fixture b;
+    setup(&b, &format_zone);
+    add_tagged(&b, STATE_CRITICAL, plain, "blue");
+    service(&b, "web");
+    assert_int_equal(b.run.n_instances, 1);
+    expect_records(&b, "",
+                   "peers.web\tIN\tA\t10.0.0.5\npeers.web\tIN\tSRV\t0 1 80 a.web\n"
+                   "peers.blue.web\tIN\tA\t10.0.0.5\npeers.blue.web\tIN\tSRV\t0 1 80 a.web\n"
+                   "a.web\tIN\tA\t10.0.0.5\na.web\tIN\tSRV\t0 1 80 a.web\na.web\tIN\tTXT\t\"\"\n");
+}
+
+static void a_tag_has_the_instances_that_are_published_under_it(void **state)
+{
+    struct format_fixture b;
+    setup(&b, &format_zone);
+    add_tagged(&b, STATE_PASSING, plain, "blue");
+    add_tagged(&b, STATE_PASSING, dual, "green");
+    add_tagged(&b, STATE_PASSING, v6, "blue");
+    b.instances[1].records[LISTED_FIRST_TAG] = CATALOG_ALL_RECORDS;
+    service(&b, "web");
+    assert_null(strstr(buf_cstr(&b.out), "green"));
+    expect_records(&b, "_web._b", "_web._blue\tIN\tSRV\t0 1 80 a.web\n_web._blue\tIN\tSRV\t0 1 82 c.web\n");
+}
+
+static void special_tags_have_only_the_names_that_the_server_gives_them(void **state)
+{
+    expect_tag_records("d", "web", "tcp", "_tcp", "_web._tcp\tIN\tSRV\t0 1 80 a.web\n");
+    expect_tag_records("d", "web", "udp", "_udp", "_web._udp\tIN\tSRV\t0 1 80 a.web\n");
+    expect_tag_records("d", "web", "v1.2", "._v1", "");
+    expect_tag_records("d", "web", "k=v", "k=v", "");
+    expect_tag_records("d", "web", "_db._tcp", "_db._tcp.web\tIN\tA", "");
+    expect_tag_records("d", "web", "_db._tcp", "peers._db._tcp.web", "peers._db._tcp.web\tIN\tSRV\t0 1 80 a.web\n");
+    expect_tag_records(
+        "d", "web", "peers", "all.",
+        "all.web\tIN\tCNAME\tweb\nall.peers.web\tIN\tA\t10.0.0.5\nall.peers.web\tIN\tSRV\t0 1 80 a.web\n");
+}
+
+#define LABEL_62 "x2345678901234567890123456789012345678901234567890123456789012"
+#define LABEL_63 LABEL_62 "3"
+
+/* One name that is too long would make a name server reject the whole zone. */
+static void names_that_are_too_long_are_omitted(void **state)
+{
+    /* 53 characters remain for a relative name. */
+    static const char domain[] = LABEL_63 "." LABEL_63 "." LABEL_63 ".example";
+    const char *tag_49 = &LABEL_63[63 - 49];
+    const char *tag_50 = &LABEL_63[63 - 50];
+    char expected[256];
+    snprintf(expected, sizeof(expected), "%s.web\tIN\tA\t10.0.0.5\n%s.web\tIN\tSRV\t0 1 80 a.web\n", tag_49, tag_49);
+    expect_tag_records(domain, "web", tag_49, tag_49, expected);
+    expect_tag_records(domain, "web", tag_50, tag_50, "");
+    expect_tag_records("d", "web", LABEL_62, "._x", "_web._" LABEL_62 "\tIN\tSRV\t0 1 80 a.web\n");
+    expect_tag_records("d", "web", LABEL_63, "._x", "");
+}
+
+static void metadata_that_is_too_long_for_a_string_is_omitted(void **state)
+{
+    char value[255], expected[300];
+    struct format_fixture b;
+    snprintf(value, sizeof(value), "%0253d", 0);
+    snprintf(expected, sizeof(expected), "a.web\tIN\tTXT\t\"k=%s\"\n", value);
+    const struct meta meta[] = {{"k", value}, {"k2", value}};
+    setup(&b, &format_zone);
+    add(&b, STATE_PASSING,
+        &(struct spec_input){.id = "a", .address = "10.0.0.5", .port = "80", .meta = meta, .n_meta = 2});
+    service(&b, "web");
+    expect_records(&b, "TXT", expected);
+}
+
+static void a_reverse_zone_has_the_addresses_below_its_apex(void **state)
+{
+    static const struct {
+        const char *domain;
+        bool has_host;
+        const char *expected;
+    } rows[] = {
+        {"0.10.IN-ADDR.arpa", false, "6.0\tIN\tPTR\tb.web.d.\n"},
+        {"0.10.in-addr.arpa", true, ""},
+        {"0.11.in-addr.arpa", false, ""},
+        {"0.in-addr.arpa", false, ""},
+        {"6.0.0.10.in-addr.arpa", false, ""},
+        {"0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.8.b.d.0.1.0.0.2.ip6.arpa", false,
+         "6\tIN\tPTR\tb.web.d.\n7\tIN\tPTR\tc.web.d.\n"},
+        {"ip6.arpa", true, "7.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.8.b.d.0.1.0.0.2\tIN\tPTR\tc.web.d.\n"},
+    };
+    char ptr_domain[] = "d.";
+    struct format_fixture b;
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        setup(&b, &format_zone);
+        b.options.domain = rows[i].domain;
+        b.run.statics.ptr_domain = ptr_domain;
+        add(&b, STATE_PASSING, &dual);
+        add(&b, STATE_PASSING, &v6);
+        b.instances[0].has_host = rows[i].has_host;
+        service(&b, "web");
+        expect_records(&b, "", rows[i].expected);
+    }
+}
+
 /* ── Prometheus format ── */
 
 static void targets_have_labels(void **state)
@@ -486,6 +656,13 @@ int main(void)
         cmocka_unit_test(nginx_has_an_upstream_for_each_service),
         cmocka_unit_test(backup_is_promoted_when_primary_is_down),
         cmocka_unit_test(formats_are_found_by_name),
+        cmocka_unit_test(only_the_name_all_has_standby_addresses),
+        cmocka_unit_test(an_unserved_instance_is_only_in_peers_and_its_own_name),
+        cmocka_unit_test(a_tag_has_the_instances_that_are_published_under_it),
+        cmocka_unit_test(special_tags_have_only_the_names_that_the_server_gives_them),
+        cmocka_unit_test(names_that_are_too_long_are_omitted),
+        cmocka_unit_test(a_reverse_zone_has_the_addresses_below_its_apex),
+        cmocka_unit_test(metadata_that_is_too_long_for_a_string_is_omitted),
     };
     return cmocka_run_group_tests_name("cli format", tests, NULL, NULL);
 }

@@ -1,0 +1,589 @@
+/* Runs commands of `rollcall` against a scripted server, for the replies that a real one rarely gives.
+ *
+ * A test is a transcript of the requests ("> "), the replies ("< ") and the output. A reply is an error ("-CODE text"),
+ * "lost" for a broken connection, or JSON in which ' stands for ". */
+#include <ifaddrs.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+#include <jansson.h>
+
+#include "base/array.h"
+#include "base/io/file.h"
+#include "base/minmax.h"
+#include "base/xalloc.h"
+#include "cli/doctor/doctor.h"
+#include "cli/export/netfilter.h"
+#include "cli/signals.h"
+#include "model/registry/token/token.h"
+
+static struct {
+    const char *script; /* the rest of the transcript */
+    struct buf replies; /* in RESP, not yet read */
+    bool is_server_down, is_server_old;
+    int rules_rc;
+    FILE *output;
+    int saved_stdout, saved_stderr;
+} f;
+
+/* ── the server ── */
+
+int __wrap_client_open(struct client *c, struct err *e);
+int __wrap_client_send(struct client *c, const struct buf *requests, struct err *e);
+int __wrap_client_call(struct client *c, const char *const *argv, size_t argc, struct reply *out, struct err *e);
+bool __wrap_client_may_use(struct client *c, enum feature feature);
+unsigned __wrap_sleep(unsigned seconds);
+int __wrap_netfilter_check_rules(const struct ip_endpoint *virtual);
+int __wrap_getifaddrs(struct ifaddrs **out);
+
+static void encode(json_t *value)
+{
+    if (json_is_object(value)) {
+        buf_printf(&f.replies, "%%%zu\r\n", json_object_size(value));
+        for (void *at = json_object_iter(value); at != NULL; at = json_object_iter_next(value, at)) {
+            buf_printf(&f.replies, "+%s\r\n", json_object_iter_key(at));
+            encode(json_object_iter_value(at));
+        }
+    } else if (json_is_array(value)) {
+        buf_printf(&f.replies, "*%zu\r\n", json_array_size(value));
+        for (size_t i = 0; i < json_array_size(value); i++)
+            encode(json_array_get(value, i));
+    } else if (json_is_string(value)) {
+        buf_printf(&f.replies, "$%zu\r\n%s\r\n", json_string_length(value), json_string_value(value));
+    } else if (json_is_integer(value)) {
+        buf_printf(&f.replies, ":%lld\r\n", (long long)json_integer_value(value));
+    } else {
+        buf_puts(&f.replies, json_is_true(value) ? "#t\r\n" : "_\r\n");
+    }
+}
+
+static void queue_next_reply(void)
+{
+    while (f.script[0] != '\0' && strncmp(f.script, "\n< ", 3) != 0)
+        f.script++;
+    if (f.script[0] == '\0')
+        return;
+    f.script += 3;
+    size_t len = strcspn(f.script, "\n");
+    char *text = xcheck(strndup(f.script, len));
+    printf("< %s\n", text);
+    if (text[0] == '-') {
+        buf_printf(&f.replies, "%s\r\n", text);
+    } else if (strcmp(text, "lost") != 0) {
+        for (size_t i = 0; i < len; i++)
+            if (text[i] == '\'')
+                text[i] = '"';
+        json_t *value = json_loads(text, JSON_DECODE_ANY, NULL);
+        encode(value);
+        json_decref(value);
+    }
+    free(text);
+}
+
+static int read_buffer(void *arg, void *out, size_t cap, struct err *e)
+{
+    struct buf *from = arg;
+    size_t len = MIN(from->len, cap);
+    if (len == 0)
+        return err_set(e, ERR_IO, "lost");
+    memcpy(out, from->data, len);
+    buf_consume(from, len);
+    return (int)len;
+}
+
+int __wrap_client_open(struct client *c, struct err *e)
+{
+    reply_source_init(&c->source, read_buffer, &f.replies);
+    return f.is_server_down ? err_set(e, ERR_IO, "cannot connect") : 0;
+}
+
+int __wrap_client_send(struct client *c, const struct buf *requests, struct err *e)
+{
+    struct buf unread = {0};
+    struct reply_source source;
+    struct reply request;
+    buf_append(&unread, requests->data, requests->len);
+    reply_source_init(&source, read_buffer, &unread);
+    while (reply_read(&source, &request, e) == 0) {
+        putchar('>');
+        for (size_t i = 0; i < request.n; i++)
+            printf(" %s", request.items[i].text);
+        putchar('\n');
+        reply_fini(&request);
+        queue_next_reply();
+    }
+    buf_fini(&unread);
+    return 0;
+}
+
+int __wrap_client_call(struct client *c, const char *const *argv, size_t argc, struct reply *out, struct err *e)
+{
+    putchar('>');
+    for (size_t i = 0; i < argc; i++)
+        printf(" %s", argv[i]);
+    putchar('\n');
+    queue_next_reply();
+    return reply_read(&c->source, out, e);
+}
+
+bool __wrap_client_may_use(struct client *c, enum feature feature)
+{
+    return !f.is_server_old;
+}
+
+/* ── the host ── */
+
+unsigned __wrap_sleep(unsigned seconds)
+{
+    printf("(%u s pass)\n", seconds);
+    return 0;
+}
+
+int __wrap_netfilter_check_rules(const struct ip_endpoint *virtual)
+{
+    return f.rules_rc;
+}
+
+int __wrap_getifaddrs(struct ifaddrs **out)
+{
+    *out = NULL;
+    return -1;
+}
+
+/* ── transcripts ── */
+
+static int setup(void **state)
+{
+    memset(&f, 0, sizeof(f));
+    return setenv("ROLLCALL_CONFIG", "/dev/null", 1);
+}
+
+static int teardown(void **state)
+{
+    buf_fini(&f.replies);
+    return 0;
+}
+
+static void begin_transcript(const char *script)
+{
+    f.script = script;
+    f.output = tmpfile();
+    assert_non_null(f.output);
+    f.saved_stdout = dup(STDOUT_FILENO);
+    f.saved_stderr = dup(STDERR_FILENO);
+    dup2(fileno(f.output), STDOUT_FILENO);
+    dup2(fileno(f.output), STDERR_FILENO);
+}
+
+/* Compares the transcript. In the expected one, "..." stands for any text before the rest of its line. */
+static void end_transcript(const char *expected)
+{
+    struct buf text = {0};
+    dup2(f.saved_stdout, STDOUT_FILENO);
+    dup2(f.saved_stderr, STDERR_FILENO);
+    close(f.saved_stdout);
+    close(f.saved_stderr);
+    assert_int_equal(lseek(fileno(f.output), 0, SEEK_SET), 0);
+    assert_int_equal(file_read_fd(fileno(f.output), &text), 0);
+    fclose(f.output);
+    const char *actual = buf_cstr(&text);
+    const char *rest = expected;
+    for (const char *gap = strstr(rest, "..."); gap != NULL; gap = strstr(rest, "...")) {
+        if (strncmp(actual, rest, (size_t)(gap - rest)) != 0)
+            break;
+        actual += gap - rest;
+        rest = gap + strlen("...");
+        while (actual[0] != '\0' && strncmp(actual, rest, strcspn(rest, "\n") + 1) != 0)
+            actual++;
+    }
+    if (strcmp(actual, rest) != 0)
+        fail_msg("expected:\n%.3000s\nactual:\n%.3000s", expected, buf_cstr(&text));
+    buf_fini(&text);
+}
+
+static void expect(const char *command_line, int expected_status, const char *transcript)
+{
+    char *line = xstrdup(command_line);
+    char *argv[48];
+    int argc = 0;
+    struct cli cli;
+    struct args a;
+    for (char *word = strtok(line, " "); word != NULL; word = strtok(NULL, " "))
+        argv[argc++] = word;
+    cli_init(&cli);
+    cli.settings.overrides.server = "server";
+    cli.command = cli_find_command(argv[0]);
+    args_init(&a, argc - 1, argv + 1, cli.command->options);
+    begin_transcript(transcript);
+    int status = cli.command->run(&cli, &a);
+    end_transcript(transcript);
+    assert_int_equal(status, expected_status);
+    cli_fini(&cli);
+    free(line);
+}
+
+/* ── usage ── */
+
+static void invalid_command_lines_send_nothing(void **state)
+{
+    static const char *const rows[][2] = {
+        {"alerts web db", "expected a service, or dismiss"},
+        {"alerts dismiss", "expected the service whose alerts to dismiss"},
+        {"alerts dismiss web a b", "unexpected argument"},
+        {"token list --purge", "--purge applies only to revoke"},
+        {"drain --self --host a", "--self and --host cannot be combined"},
+        {"export --format nftables web", "services, --all, --tag and --min-instances cannot"},
+        {"export --format nftables --all", "services, --all, --tag and --min-instances cannot"},
+        {"export --format nftables --tag a", "services, --all, --tag and --min-instances cannot"},
+        {"export --format nftables --min-instances 1", "services, --all, --tag and --min-instances cannot"},
+        {"export --load --format nftables", "--load requires"},
+        {"export --load --watch", "--load requires"},
+        {"export --load --format nftables --watch -- true", "--load requires"},
+        {"export --load --format nftables --watch", "--watch requires --output"},
+        {"export --min-instances many", "invalid --min-instances"},
+        {"export --format zone --ns a --ns b --ns c --ns d --ns e --ns f --ns g --ns h --ns i --ns j --ns k --ns l "
+         "--ns m --ns n --ns o --ns p --ns q",
+         "--ns cannot be given more than 16 times"},
+    };
+    char transcript[128];
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        snprintf(transcript, sizeof(transcript), "rollcall %.*s: %s...\n", (int)strcspn(rows[i][0], " "), rows[i][0],
+                 rows[i][1]);
+        expect(rows[i][0], CLI_USAGE, transcript);
+    }
+}
+
+/* ── alerts, deregister, drain and ls ── */
+
+#define DENIED "< -NOPERM denied\nrollcall: ...\n"
+
+static void alerts_are_listed_with_their_notes(void **state)
+{
+    expect("alerts", CLI_OK, "> ALERTS LIST *\n< []\nno active alerts\n");
+    expect("alerts web --json", CLI_OK, "> ALERTS LIST web\n< []\n[]\n");
+    expect("alerts", CLI_REFUSED, "> ALERTS LIST *\n" DENIED);
+    expect("alerts", CLI_OK,
+           "> ALERTS LIST *\n"
+           "< [{'severity':'warning','event':'lost','service':'web','id':'a','age_ms':5000,'reason':'why'}]\n"
+           "SEVERITY  ALERT  SERVICE  SUBJECT  AGE  NOTE  REASON\n"
+           "warning   lost   web      a        5s   -     why\n");
+    expect("alerts", CLI_OK,
+           "> ALERTS LIST *\n< [{'gone':true,'reason':'x'},{'silenced':true,'reason':'y'}]\n"
+           "... gone      x\n... silenced  y\n\ngone: no longer registered; ...\n");
+}
+
+static void a_dismissal_fails_if_nothing_matches(void **state)
+{
+    expect("alerts dismiss web", CLI_OK, "> ALERTS DISMISS web *\n< 1\ndismissed\n");
+    expect("alerts dismiss web a --json", CLI_OK, "> ALERTS DISMISS web a\n< 1\n{\"dismissed\":true}\n");
+    expect("alerts dismiss web", CLI_REFUSED, "> ALERTS DISMISS web *\n< 0\nrollcall: no matching instance ...\n");
+    expect("alerts dismiss web --json", CLI_REFUSED,
+           "> ALERTS DISMISS web *\n< 0\n{\"dismissed\":false}\nrollcall: no matching instance ...\n");
+    expect("alerts dismiss web", CLI_REFUSED, "> ALERTS DISMISS web *\n" DENIED);
+}
+
+#define ALREADY_GONE   "> DEREGISTER web a\n< 0\n> ALERTS DISMISS web a\n"
+#define NOT_REGISTERED "instance a of service web was not registered\nrollcall: run `rollcall ls SERVICE` ...\n"
+
+static void deregister_ends_the_alert_of_an_instance_that_is_gone(void **state)
+{
+    expect("deregister web a", CLI_OK, "> DEREGISTER web a\n< 1\nderegistered\n");
+    expect("deregister web a", CLI_OK, ALREADY_GONE "< 1\nthe instance was already gone; its alert has ended\n");
+    expect("deregister web a", CLI_OK, ALREADY_GONE "< 0\n" NOT_REGISTERED);
+    expect("deregister web a", CLI_OK, ALREADY_GONE "< -ERR unknown command\n" NOT_REGISTERED);
+    expect("deregister web a", CLI_OK, ALREADY_GONE "< lost\n" NOT_REGISTERED);
+    expect("deregister web a --json", CLI_OK, ALREADY_GONE "< 0\n{\"removed\":false}\n");
+    expect("deregister web *", CLI_OK, "> DEREGISTER web *\n< 0\ninstance * ...\nrollcall: run ...\n");
+}
+
+static void a_host_drains_itself_by_the_address_of_its_connection(void **state)
+{
+    expect("drain --self --reason boot --json", CLI_OK, "> HOST @127.0.0.1 DRAIN boot\n< 5\n{...\n");
+    expect("drain --self --json", CLI_OK,
+           "> HOST @127.0.0.1 DRAIN\n< 0\nrollcall: warning: this host has no instances with this token\n{...\n");
+    expect("drain --self --off --json", CLI_OK,
+           "> HOST @127.0.0.1 OFF\n< 0\nrollcall: warning: this host was not drained with this token\n{...\n");
+    expect("drain --self", CLI_REFUSED, "> HOST @127.0.0.1 DRAIN\n" DENIED);
+    f.is_server_old = true;
+    expect("drain --self", CLI_REFUSED, "rollcall: --self needs release 1.1 on all servers\n");
+    f.is_server_down = true;
+    expect("drain --self", CLI_UNREACHABLE, "rollcall: cannot connect...\n");
+}
+
+static void ls_counts_the_issues_of_a_service(void **state)
+{
+    expect("ls", CLI_OK,
+           "> LIST...\n< [{'name':'web','registered':3,'passing':3,'unresolved':1,'silent':2}]\n"
+           "> EXPLAIN\n< []\n...  1 unresolved, 2 silent\n");
+}
+
+/* ── token ── */
+
+#define REVOKE  "> TOKEN LIST\n< [{'name':'ci','source':'store','rights':'read=*'}]\n> TOKEN REVOKE ci\n< 'OK'\n"
+#define REMAINS "> TOKEN REMAINS ci\n"
+#define KEEP    REVOKE "revoked ci\n" REMAINS
+#define PURGE   REVOKE "revoked ci\n(1 s pass)\n" REMAINS
+#define CANNOT  "rollcall: cannot list what the token has left behind: "
+#define REMOVES "rollcall: removing what token \"ci\" has left behind:\n"
+#define HOLD    "{'kind':'hold','service':'web','id':'a'}"
+
+static void tokens_are_listed_with_their_latest_use(void **state)
+{
+    expect("token list", CLI_OK,
+           "> TOKEN LIST USAGE\n"
+           "< [{'name':'a','source':'file','rights':'read=*','clients':[{'idle_ms':9000},{'idle_ms':999}]},"
+           "{'name':'b','source':'file','rights':'read=*','clients':[{'idle_ms':1000}]},"
+           "{'name':'c','source':'file','rights':'read=*'}]\n"
+           "NAME  SOURCE  CHANGED  LAST USED  RIGHTS\n"
+           "a     file    -        now        read=*\n"
+           "b     file    -        1s         read=*\n"
+           "c     file    -        -          read=*\n");
+    expect("token list", CLI_OK, "> TOKEN LIST USAGE\n< -BADARG expected HASHES\n> TOKEN LIST\n< []\nno tokens\n");
+    expect("token list", CLI_UNREACHABLE, "> TOKEN LIST USAGE\n< lost\nrollcall: ...\n");
+}
+
+static void a_revocation_lists_what_the_token_has_left_behind(void **state)
+{
+    expect("token revoke ci", CLI_OK, KEEP "< []\n");
+    expect("token revoke ci", CLI_OK,
+           KEEP "< [{'kind':'instance','service':'web','id':'a','address':'10.0.0.5','port':80}]\n"
+                "rollcall: the token \"ci\" has left behind:\n"
+                "  instance web a address=10.0.0.5 port=80\n"
+                "rollcall: to remove these, repeat the command with --purge\n");
+    expect("token revoke ci --json", CLI_OK,
+           REVOKE REMAINS "< [{'kind':'hold'}]\n..."
+                          "{\"event\":\"token_revoked\",\"name\":\"ci\",\"remains\":[{\"kind\":\"hold\"}],"
+                          "\"purged\":false}\n");
+}
+
+static void a_failure_to_list_is_an_error_only_with_purge(void **state)
+{
+    expect("token revoke ci", CLI_OK, KEEP "< -BADARG what\n" CANNOT "the server is older than 1.1\n");
+    expect("token revoke ci --purge", CLI_REFUSED, PURGE "< -BADARG what\n" CANNOT "the server is older than 1.1\n");
+    expect("token revoke ci --purge", CLI_REFUSED, PURGE "< -NOPERM denied\n" CANNOT "NOPERM denied\n");
+    expect("token revoke ci --purge", CLI_REFUSED, PURGE "< 'OK'\n" CANNOT "unexpected reply\n");
+    expect("token revoke ci --purge", CLI_REFUSED,
+           PURGE "< lost\n..." CANNOT "repeat the command with a valid admin token\n");
+}
+
+static void a_purge_stops_at_the_first_failure(void **state)
+{
+    expect("token revoke ci --purge", CLI_REFUSED,
+           PURGE "< [" HOLD "," HOLD "]\n" REMOVES "  hold web a\n  hold web a\n> DEREGISTER web a RELEASE\n" DENIED);
+    expect("token revoke ci --purge --json", CLI_REFUSED,
+           REVOKE "(1 s pass)\n" REMAINS "< [{'kind':'host_drain','host':'h'},{'kind':'new'}]\n" REMOVES
+                  "  host_drain h\n  new\n> HOST h OFF\n< 1\n"
+                  "rollcall: this client is too old to remove all items\n...\"purged\":false}\n");
+    expect("token revoke ci --purge --json", CLI_OK, REVOKE "(1 s pass)\n" REMAINS "< []\n...\"purged\":true}\n");
+}
+
+static void a_full_list_may_be_incomplete(void **state)
+{
+    struct buf transcript = {0};
+    buf_puts(&transcript, KEEP "< [0");
+    for (int i = 1; i < TOKEN_REMAINS_MAX; i++)
+        buf_puts(&transcript, ",0");
+    buf_puts(&transcript, "]\n...  and possibly more\nrollcall: to remove these, repeat the command with --purge\n");
+    expect("token revoke ci", CLI_OK, buf_cstr(&transcript));
+    buf_fini(&transcript);
+}
+
+static void a_purge_continues_after_a_full_list(void **state)
+{
+    struct buf script = {0};
+    buf_puts(&script, PURGE "< [" HOLD);
+    for (int i = 1; i < TOKEN_REMAINS_MAX; i++)
+        buf_puts(&script, "," HOLD);
+    buf_puts(&script, "]\n...");
+    for (int i = 0; i < TOKEN_REMAINS_MAX; i++)
+        buf_puts(&script, "> DEREGISTER web a RELEASE\n< 1\n");
+    buf_puts(&script, REMAINS "< []\n");
+    expect("token revoke ci --purge", CLI_OK, buf_cstr(&script));
+    buf_fini(&script);
+}
+
+/* ── export ── */
+
+#define ZONE        "export --format zone --domain d"
+#define NO_SERVICES "> LIST\n< []\n"
+#define INSTANCE    "{'id':'a','address':'10.0.0.5','port':80,'served':true,'tags':['t']}"
+#define TARGET      "{'address':'10.1.0.1:81','weight':1}"
+#define SOA_END     "...\t60 10 86400 5 )\n"
+
+static void static_records_are_read_page_by_page(void **state)
+{
+    expect(
+        ZONE, CLI_OK,
+        "> ZONE d 0\n< {'records':'d.\\t5\\tIN\\tTXT\\tx\\nd.\\t5\\tIN\\tNS\\tns.\\n','cursor':7,'ptr_domain':'p.'}\n"
+        "> ZONE d 7\n< {'records':'x.d.\\t5\\tIN\\tNS\\tother.\\n','cursor':0,'ptr_domain':'p.'}\n" NO_SERVICES SOA_END
+        "d.\t5\tIN\tNS\tns.\nd.\t5\tIN\tTXT\tx\nx.d.\t5\tIN\tNS\tother.\n");
+    expect(ZONE " --ns one --ns two", CLI_OK,
+           "> ZONE d 0\n< {'records':'d.\\t5\\tIN\\tNS\\tns.\\n'}\n" NO_SERVICES
+           "...@\tIN\tSOA\tone. hostmaster (\n" SOA_END "@\tIN\tNS\tone.\n@\tIN\tNS\ttwo.\n");
+}
+
+static void only_a_lasting_refusal_gives_a_zone_without_static_records(void **state)
+{
+    expect(ZONE, CLI_OK,
+           "> ZONE d 0\n< -ERR unknown command\n" NO_SERVICES
+           "...the zone lacks the server's static records: ERR unknown "
+           "command\n...@\tIN\tNS\tlocalhost.\n");
+    expect(ZONE, CLI_REFUSED, "> ZONE d 0\n< {'cursor':7}\n> ZONE d 7\n< -UNAVAILABLE changed\nrollcall: ...\n");
+    expect(ZONE, CLI_REFUSED, "> ZONE d 0\n< -NOAUTH send a token\nrollcall: ...\n");
+    expect(ZONE, CLI_UNREACHABLE, "> ZONE d 0\n< {'cursor':7}\n> ZONE d 7\n< lost\nrollcall: ...\n");
+    expect(ZONE " web", CLI_OK, "> LIST web...\n< []\n...@\tIN\tNS\tlocalhost.\n");
+}
+
+static void static_names_and_delegations_hide_registered_names(void **state)
+{
+    expect(ZONE, CLI_OK,
+           "> ZONE d 0\n< {'records':'w.d.\\t5\\tIN\\tTXT\\tx\\nt.w.d.\\t5\\tIN\\tNS\\tns.\\n"
+           "peers.w.d.\\t5\\tIN\\tDNAME\\tx.\\n-w.-t.d.\\t5\\tIN\\tTXT\\tx\\n_udp.d.\\t5\\tIN\\tDNAME\\tx.\\n'}\n"
+           "> LIST\n< [{'name':'w'}]\n> LIST w...\n< [" INSTANCE "]\n..._udp.d.\t5\tIN\tDNAME\tx.\n"
+           "all.w\tIN\tA\t10.0.0.5\nall.w\tIN\tSRV\t0 1 80 a.w\n_w._tcp\tIN\tSRV\t0 1 80 a.w\n"
+           "a.w\tIN\tA\t10.0.0.5\na.w\tIN\tSRV\t0 1 80 a.w\na.w\tIN\tTXT\t\"\"\n");
+}
+
+static void omissions_are_reported_for_each_service(void **state)
+{
+    expect("export --format haproxy a b", CLI_OK,
+           "> LIST a...\n< [{'id':'a','address':'10.0.0.5','served':true}]\n> LIST b...\n< [" INSTANCE "]\n"
+           "...a: omitted 1 instance without a port\n# Generated ...    server a 10.0.0.5:80 weight 1 check\n");
+    expect("export --format hosts", CLI_OK,
+           "> LIST\n< [{'name':'a'},{'name':'b.c'}]\n"
+           "> LIST a...\n< [{'id':'a','address':'10.0.0.5','served':true,'records':{}}]\n> LIST b.c...\n< []\n"
+           "...a: the service is omitted because the server's zone file defines its name\n"
+           "...b.c: the service is omitted because a name with a dot is not served in DNS\n# Generated ...\n");
+}
+
+static void a_tag_stands_in_for_the_service(void **state)
+{
+    expect("export --format hosts --domain d --tag T w", CLI_OK,
+           "> LIST w...\n"
+           "< [{'id':'a','address':'10.0.0.1','tags':['x','t'],'records':{'':[],'x':[],'t':['A','SRV']}},"
+           "{'id':'b','address':'10.0.0.2','tags':['t'],'records':{'':['A','SRV'],'t':[]}},"
+           "{'id':'c','address':'10.0.0.3','tags':['x'],'served':true}]\n"
+           "# Generated ...\n10.0.0.1\ta.w.d w.d\n");
+}
+
+static void too_few_instances_are_reported(void **state)
+{
+    expect("export --min-instances w=2 w", CLI_TOO_FEW,
+           "> LIST w...\n< [" INSTANCE "]\n"
+           "rollcall: nothing was written: 1 served instance of w, but --min-instances requires 2\n");
+}
+
+static void rules_are_counted_and_the_command_decides_the_status(void **state)
+{
+    char directory[] = "/tmp/rollcall-commands-XXXXXX";
+    char path[64], line[128];
+    assert_non_null(mkdtemp(directory));
+    snprintf(path, sizeof(path), "%s/rules", directory);
+    snprintf(line, sizeof(line), "export --format nftables -o %s -- false", path);
+    expect(line, 1,
+           "> VIRTUAL\n< [{'name':'virtual.a','address':'198.18.0.1:80','targets':[" TARGET "]},"
+           "{'name':'virtual.b','address':'198.18.0.2:80','targets':[" TARGET "]}]\n"
+           "wrote .../rules: 2 instances of 2 services\nrollcall: command false exited with status 1\n");
+    sigprocmask(SIG_SETMASK, signals_saved_mask(), NULL);
+    assert_int_equal(unlink(path), 0);
+    assert_int_equal(rmdir(directory), 0);
+    expect("export --format nftables", CLI_UNREACHABLE, "> VIRTUAL\n< lost\nrollcall: ...\n");
+}
+
+/* ── doctor ── */
+
+#define VIRTUAL_WEB(rest) "{'name':'virtual.web','address':'198.18.0.1:80'" rest "}"
+#define SERVED_WEB        VIRTUAL_WEB(",'targets':[{}],'unusable':1")
+
+static void expect_doctor(const char *name, enum doctor_state worst, const char *transcript)
+{
+    const struct cli cli = {.client.server = "server"};
+    struct doctor d = {.cli = &cli, .requested_name = name, .domain = "d", .server = "fd00::9", .check = "virtual"};
+    snprintf(d.service, sizeof(d.service), "%s", name != NULL ? name : "");
+    buf_puts(&d.info, "rollcall_version:1.1.0\r\n");
+    begin_transcript(transcript);
+    doctor_virtual(&d);
+    end_transcript(transcript);
+    assert_int_equal(d.worst, worst);
+    buf_fini(&d.info);
+    buf_fini(&d.advice);
+}
+
+static void doctor_counts_the_virtual_addresses_that_it_has_checked(void **state)
+{
+    expect_doctor(NULL, DOCTOR_OK, "> VIRTUAL\n< []\n");
+    expect_doctor("web.d", DOCTOR_OK, "> VIRTUAL\n< -NOPERM denied\n");
+    expect_doctor(NULL, DOCTOR_OK,
+                  "> VIRTUAL\n< [" SERVED_WEB "," VIRTUAL_WEB("") ",null]\n...the rules for 2 virtual addresses\n");
+    expect_doctor("virtual.web.d", DOCTOR_OK,
+                  "> VIRTUAL web\n< [{'name':'virtual.api'},{'name':'virtual.we'}," SERVED_WEB "]\n"
+                  "...the rules for 1 virtual address\n");
+}
+
+static void doctor_reports_the_first_virtual_address_that_does_not_work(void **state)
+{
+    expect_doctor("virtual.web.d", DOCTOR_WARNING,
+                  "> VIRTUAL web\n< [" VIRTUAL_WEB("") "]\n...refuses connections: no instance is served\n");
+    expect_doctor(
+        NULL, DOCTOR_WARNING,
+        "> VIRTUAL\n< [" VIRTUAL_WEB(
+            ",'unusable':1") "," SERVED_WEB "]\n"
+                             "...without an IPv4 address other than a loopback, link-local, metadata or virtual one\n");
+    expect_doctor(NULL, DOCTOR_WARNING,
+                  "> VIRTUAL\n< [{'address':'[fd00::9]:80'}," SERVED_WEB "]\n"
+                  "...is the server's address\n...for example in 198.18.0.0/15.\n");
+    f.rules_rc = ERR_IO;
+    expect_doctor("virtual.web.d", DOCTOR_ERROR,
+                  "> VIRTUAL web\n< [" SERVED_WEB "]\n...no route to virtual.web (198.18.0.1:80), so connections to it "
+                  "fail\n...ip route add 198.18.0.1 dev INTERFACE\n");
+}
+
+static void doctor_accepts_only_ip_addresses_as_servers(void **state)
+{
+    char host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX];
+    assert_true(doctor_split_address("[fe80::1%eth0]:5353", host, port));
+    assert_string_equal(host, "fe80::1%eth0");
+    assert_string_equal(port, "5353");
+    assert_false(doctor_split_address("ns.example:53", host, port));
+    assert_false(doctor_split_address("10.0.0.1:65536", host, port));
+    assert_false(doctor_split_address("[::1", host, port));
+    assert_false(
+        doctor_split_address("[fe80::1%12345678901234567890123456789012345678901234567890123456]", host, port));
+    assert_true(doctor_is_loopback("::1"));
+    assert_false(doctor_is_loopback("::2"));
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup_teardown(invalid_command_lines_send_nothing, setup, teardown),
+        cmocka_unit_test_setup_teardown(alerts_are_listed_with_their_notes, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_dismissal_fails_if_nothing_matches, setup, teardown),
+        cmocka_unit_test_setup_teardown(deregister_ends_the_alert_of_an_instance_that_is_gone, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_host_drains_itself_by_the_address_of_its_connection, setup, teardown),
+        cmocka_unit_test_setup_teardown(ls_counts_the_issues_of_a_service, setup, teardown),
+        cmocka_unit_test_setup_teardown(tokens_are_listed_with_their_latest_use, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_revocation_lists_what_the_token_has_left_behind, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_failure_to_list_is_an_error_only_with_purge, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_purge_stops_at_the_first_failure, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_full_list_may_be_incomplete, setup, teardown),
+        cmocka_unit_test_setup_teardown(static_records_are_read_page_by_page, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_a_lasting_refusal_gives_a_zone_without_static_records, setup, teardown),
+        cmocka_unit_test_setup_teardown(static_names_and_delegations_hide_registered_names, setup, teardown),
+        cmocka_unit_test_setup_teardown(omissions_are_reported_for_each_service, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_tag_stands_in_for_the_service, setup, teardown),
+        cmocka_unit_test_setup_teardown(doctor_counts_the_virtual_addresses_that_it_has_checked, setup, teardown),
+        cmocka_unit_test_setup_teardown(doctor_reports_the_first_virtual_address_that_does_not_work, setup, teardown),
+        cmocka_unit_test_setup_teardown(doctor_accepts_only_ip_addresses_as_servers, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_purge_continues_after_a_full_list, setup, teardown),
+        cmocka_unit_test_setup_teardown(too_few_instances_are_reported, setup, teardown),
+        cmocka_unit_test_setup_teardown(rules_are_counted_and_the_command_decides_the_status, setup, teardown),
+    };
+    setvbuf(stdout, NULL, _IOLBF, 0); /* keeps the order of stdout and stderr */
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
