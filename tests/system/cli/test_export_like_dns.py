@@ -168,7 +168,7 @@ def test_cursor_ends_with_a_change_of_the_zone(server):
     many = "".join(f"host{n} A 10.1.0.1\n" for n in range(2500))
     s = server(files={"zone": many}, options={"dns.zone_file": "{directory}/zone"})
     cursor = s.call("ZONE", DOMAIN)[3]
-    assert cursor != 0 and s.call("ZONE", DOMAIN, cursor)[3] == 0
+    assert cursor != 0 and s.call("ZONE", DOMAIN.upper(), cursor)[3] == 0
     s.write("zone", "first A 10.1.0.1\n" + many)
     s.signal(signal.SIGHUP)
     wait_until(lambda: s.query_records(f"first.{DOMAIN}"))

@@ -1,11 +1,13 @@
 /* Tests the protocol commands without a socket, comparing their exact replies and errors. */
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include <cmocka.h>
 
+#include "base/array.h"
 #include "tests/lib/c/protocol_fixture.h"
 
 static struct protocol_fixture f;
@@ -397,6 +399,206 @@ static void command_table_is_complete(void **state)
     }
 }
 
+/* ── options of REPORT, DEREGISTER and ALERTS ── */
+
+static void invalid_options_are_named_by_their_position(void **state)
+{
+    static const char *const rows[][2] = {
+        {"REPORT web a CRITICAL CHECK 1 CHECK 1\n", "-BADARG argument 6"},
+        {"REPORT web a CRITICAL FAILURE ERROR FAILURE ERROR\n", "-BADARG argument 6"},
+        {"REPORT web a CRITICAL FAILING 1 FAILING 1\n", "-BADARG argument 6"},
+        {"REPORT web a CRITICAL note PUBLIC 1 PUBLIC 1\n", "-BADARG argument 7"},
+        {"REPORT web a CRITICAL OTHER 1\n", "-BADARG argument 4"},
+        {"REPORT web a CRITICAL FAILURE SLOW\n", "-BADARG argument 5"},
+        {"REPORT web a CRITICAL FAILING long\n", "-BADARG argument 5"},
+        {"REPORT web a CRITICAL PUBLIC all\n", "-BADARG argument 5"},
+        {"REPORT web a CRITICAL PUBLIC 0\n", "-BADARG argument 5"},
+        {"REPORT web a CRITICAL PUBLIC 512\n", "-BADARG argument 5"},
+        {"REPORT web a WARNING FAILURE ERROR\n", "-BADARG FAILURE needs the status CRITICAL"},
+        {"REPORT web a PASSING FAILING 1\n", "-BADARG FAILING needs the status CRITICAL"},
+        {"DEREGISTER web a CRASHED 1\n", "-BADARG argument 4: CRASHED takes no value"},
+        {"DEREGISTER web a RELEASE 1\n", "-BADARG argument 3"},
+        {"REGISTER web 10.0.0.5 80 KEEPER a@b\n", "-BADARG argument 4: unknown REGISTER option"},
+        {"ALERTS DISMISS\n", "-BADARG argument 1"},
+        {"ALERTS LIST\n", "-BADARG argument 1"},
+        {"ALERTS LIST web a\n", "-BADARG argument 1"},
+        {"ALERTS SHOW web\n", "-BADARG argument 1"},
+        {"TOKEN LIST ALL\n", "-BADARG argument 2"},
+        {"TOKEN LIST USAGE ALL\n", "-BADARG argument 2"},
+        {"TOKEN REMAINS \"\"\n", "-BADARG argument 2"},
+        {"ZONE a..b\n", "-BADARG argument 1"},
+        {"ZONE d first\n", "-BADARG argument 2"},
+        {"ZONE d 4294967296\n", "-UNAVAILABLE the zone has changed"},
+        {"ZONE d 1\n", "-BADARG this server has no domain \"d\""},
+    };
+    expect_start("AUTH sesame\n", "+OK");
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        expect_start(rows[i][0], rows[i][1]);
+}
+
+static void report_passes_on_all_its_options(void **state)
+{
+    static const char *const words[] = {"REPORT",  "web",     "a",       "CRITICAL", "note",  "PUBLIC", "511",
+                                        "FAILURE", "REFUSED", "FAILING", "256",      "CHECK", "2"};
+    char texts[ARRAY_LEN(words)][16];
+    struct resp_arg argv[ARRAY_LEN(words)];
+    for (size_t i = 0; i < ARRAY_LEN(words); i++)
+        argv[i] = (struct resp_arg){.text = strcpy(texts[i], words[i]), .len = strlen(words[i])};
+    struct command_call call = {
+        .server = &f.server, .client = &f.client, .argv = argv, .argc = ARRAY_LEN(argv), .reply.out = &f.out};
+    assert_int_equal(command_run(command_find(argv), &call), COMMAND_EVENT);
+    const struct check_report *report = &call.event.u.report;
+    assert_string_equal(report->note, "note");
+    assert_int_equal(report->public_len, 511);
+    assert_int_equal(report->failure, FAILURE_REFUSED);
+    assert_true(report->is_provisional);
+    assert_int_equal(report->failing_s, FAILING_MAX_S);
+    assert_string_equal(report->check, "2");
+}
+
+static void alerts_accepts_patterns_as_long_as_a_service_name(void **state)
+{
+    char request[SERVICE_NAME_MAX + 32];
+    snprintf(request, sizeof(request), "ALERTS LIST %0*d\n", SERVICE_NAME_MAX, 0);
+    expect(request, "*0\r\n");
+    snprintf(request, sizeof(request), "ALERTS LIST %0*d\n", SERVICE_NAME_MAX + 1, 0);
+    expect_start(request, "-BADARG argument 2");
+    expect("ALERTS\n", "*0\r\n");
+    expect("ALERTS DISMISS web\n", ":0\r\n");
+}
+
+/* ── tokens ── */
+
+#define SECRET(name) name "-0123456789abcdef0123456789abcdef"
+
+static int setup_tokens(void **state)
+{
+    static const char text[] =
+        "root " SECRET("root") " admin\n"
+                               "ci " SECRET("ci") " write=*\n"
+                                                  "web " SECRET("web") " write=web\n"
+                                                                       "viewer " SECRET("viewer") " read=*\n";
+    const struct access_sources sources = {.path = "tokens", .text = text, .len = strlen(text)};
+    protocol_fixture_init(&f, NULL);
+    int rc = access_tokens_new(&sources, &f.tokens, NULL);
+    access_track_usage(f.tokens, NULL);
+    f.server.tokens = f.tokens;
+    protocol_reconnect(&f);
+    f.client.access.is_local = false;
+    strcpy(f.client.access.address, "10.0.0.9");
+    return rc;
+}
+
+#define use_token(name) expect("AUTH " SECRET(name) "\n", "+OK\r\n")
+
+static void commands_need_their_rights(void **state)
+{
+    use_token("web");
+    expect_start("ZONE d\n", "-NOPERM ");
+    expect_start("VIRTUAL db\n", "-NOPERM ");
+    expect("VIRTUAL web\n", "*0\r\n");
+    expect("VIRTUAL\n", "*0\r\n");
+    expect_start("ALERTS DISMISS db\n", "-NOPERM ");
+    expect_start("DEREGISTER web a RELEASE\n", "-NOPERM ");
+    expect_start("TOKEN REMAINS web\n", "-NOPERM ");
+}
+
+static void a_writer_of_any_service_may_drain_its_own_host(void **state)
+{
+    use_token("viewer");
+    expect_start("HOST @10.0.0.9 DRAIN\n", "-NOPERM ");
+    use_token("web");
+    expect_start("HOST 10.0.0.9 DRAIN\n", "-NOPERM ");
+    expect_start("HOST ci@10.0.0.9 DRAIN\n", "-NOPERM ");
+    expect_start("HOST @10.0.0.8 DRAIN\n", "-BADARG the server sees this host as 10.0.0.9; ");
+    expect_has("HOST @127.0.0.1 DRAIN\n", "use --host web@10.0.0.9\r\n");
+    expect("HOST @10.0.0.9 DRAIN\n", ":0\r\n");
+    expect("HOST web@10.0.0.9 OFF\n", ":1\r\n");
+    f.client.access.is_local = true;
+    expect_start("HOST @10.0.0.8 DRAIN\n", "-BADARG ");
+    expect("HOST @127.0.0.1 DRAIN\n", ":0\r\n");
+}
+
+static void only_a_holder_that_leaves_the_lease_to_the_server_is_a_keeper(void **state)
+{
+    static const char *const others[] = {
+        "REGISTER web 10.0.0.5 80 ID a\n",
+        "REGISTER web 10.0.0.5 80 ID a HOLDER h TTL 30s\n",
+        "REGISTER web 10.0.0.5 80 ID a HOLDER h SESSION\n",
+    };
+    use_token("web");
+    for (size_t i = 0; i < ARRAY_LEN(others); i++) {
+        expect_start(others[i], "*3\r\n");
+        assert_null(strstr(protocol_exchange(&f, "LIST web\n"), "web@10.0.0.9"));
+    }
+    expect_start("REGISTER web 10.0.0.5 80 ID a HOLDER h\n", "*3\r\n");
+    expect_has("LIST web\n", "\r\nweb@10.0.0.9\r\n");
+}
+
+static void a_lease_ends_only_for_its_holder(void **state)
+{
+    expect_start("REGISTER web 10.0.0.5 80 ID a HOLDER h\n", "*3\r\n");
+    expect("RENEW web a HOLDER h\n", ":30\r\n");
+    expect_start("RENEW web a HOLDER other\n", "-");
+    protocol_exchange(&f, "DEREGISTER web a HOLDER other\n");
+    expect("DEREGISTER web a CRASHED HOLDER h\n", ":1\r\n");
+}
+
+static void token_list_has_the_clients_only_on_request(void **state)
+{
+    use_token("root");
+    assert_null(strstr(protocol_exchange(&f, "TOKEN LIST\n"), "clients"));
+    assert_null(strstr(protocol_exchange(&f, "TOKEN LIST HASHES\n"), "clients"));
+    access_note_request(&f.client.access, f.time.mono_ms);
+    protocol_advance(&f, 1500);
+    expect_start("TOKEN LIST USAGE\n", "*4\r\n*12\r\n");
+    expect_has("TOKEN LIST USAGE\n",
+               "clients\r\n*1\r\n*4\r\n" FIELD("$7\r\naddress", "$8\r\n10.0.0.9") FIELD("$7\r\nidle_ms", ":1500"));
+}
+
+/* Compares the reply to TOKEN REMAINS as words, without the lengths of the strings. */
+static void expect_remains_of_ci(const char *expected)
+{
+    struct buf words = {0};
+    use_token("root");
+    for (const char *line = protocol_exchange(&f, "TOKEN REMAINS ci\n"); *line != '\0'; line = strchr(line, '\n') + 1)
+        if (line[0] != '$')
+            buf_printf(&words, "%.*s ", (int)strcspn(line, "\r"), line);
+    assert_string_equal(buf_cstr(&words), expected);
+    buf_fini(&words);
+}
+
+static void a_token_leaves_behind_its_lasting_instances(void **state)
+{
+    use_token("ci");
+    protocol_exchange(&f, "REGISTER web 10.0.0.1 80 ID short TTL 60s\nREGISTER web 10.0.0.2 80 ID long TTL 61s\n"
+                          "REGISTER web 10.0.0.3 80 ID permanent TTL 0\n"
+                          "REGISTER web 10.0.0.4 80 ID drained TTL 10s HOLDER h\nDRAIN web drained\n"
+                          "REGISTER web 10.0.0.5 80 ID parked TTL 10s\n");
+    use_token("root");
+    protocol_exchange(&f, "REGISTER web 10.0.0.6 80 ID other TTL 0\nHOST 10.0.0.5 DRAIN\nSILENCE web 1h\n");
+    expect_remains_of_ci("*4 *12 kind instance service web id long address 10.0.0.2 port :80 lease_ms :61000 "
+                         "*12 kind instance service web id permanent address 10.0.0.3 port :80 lease_ms :0 "
+                         "*12 kind instance service web id drained address 10.0.0.4 port :80 lease_ms :10000 "
+                         "*12 kind instance service web id parked address 10.0.0.5 port :80 lease_ms :10000 ");
+}
+
+static void a_token_leaves_behind_what_it_has_done_to_others(void **state)
+{
+    use_token("web");
+    protocol_exchange(&f, "REGISTER web 10.0.0.1 80 ID a\nREGISTER web 10.0.0.2 80 ID b\n");
+    use_token("ci");
+    protocol_exchange(&f, "DRAIN web a\nDEREGISTER web b HOLD 1m\nHOST 10.0.0.7 DRAIN\n");
+    /* The fixture does not replicate silences, so SILENCE would record no author. */
+    const struct notify_silence silence = {
+        .service = "db", .until_us = f.time.wall_us + 60000000, .note = "", .author = "ci"};
+    assert_int_equal(notify_silence(f.notify, &silence, &f.time, NULL), 0);
+    expect_remains_of_ci("*4 *10 kind drain service web id a address 10.0.0.1 port :80 *6 kind hold service web id b "
+                         "*4 kind host_drain host 10.0.0.7 *4 kind silence service db ");
+    protocol_exchange(&f, "DRAIN web a OFF\nDEREGISTER web b RELEASE\nHOST 10.0.0.7 OFF\nSILENCE db 0\n");
+    expect_remains_of_ci("*0 ");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -421,6 +623,17 @@ int main(void)
         cmocka_unit_test_setup_teardown(info_reports_metrics, setup, teardown),
         cmocka_unit_test_setup_teardown(quit_and_bad_framing_close_connection, setup, teardown),
         cmocka_unit_test_setup_teardown(command_table_is_complete, setup, teardown),
+        cmocka_unit_test_setup_teardown(invalid_options_are_named_by_their_position, setup_password, teardown),
+        cmocka_unit_test_setup_teardown(report_passes_on_all_its_options, setup, teardown),
+        cmocka_unit_test_setup_teardown(alerts_accepts_patterns_as_long_as_a_service_name, setup, teardown),
+        cmocka_unit_test_setup_teardown(commands_need_their_rights, setup_tokens, teardown),
+        cmocka_unit_test_setup_teardown(a_writer_of_any_service_may_drain_its_own_host, setup_tokens, teardown),
+        cmocka_unit_test_setup_teardown(only_a_holder_that_leaves_the_lease_to_the_server_is_a_keeper, setup_tokens,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(a_token_leaves_behind_its_lasting_instances, setup_tokens, teardown),
+        cmocka_unit_test_setup_teardown(a_token_leaves_behind_what_it_has_done_to_others, setup_tokens, teardown),
+        cmocka_unit_test_setup_teardown(a_lease_ends_only_for_its_holder, setup, teardown),
+        cmocka_unit_test_setup_teardown(token_list_has_the_clients_only_on_request, setup_tokens, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
