@@ -4,6 +4,7 @@ unit_tests += \
 	tests/unit/control/notify/test_notifier \
 	tests/unit/control/notify/test_notify \
 	tests/unit/control/notify/test_options \
+	tests/unit/control/notify/test_requests \
 	tests/unit/control/notify/test_rules \
 	tests/unit/control/notify/test_shares \
 	tests/unit/control/notify/test_state \
@@ -20,6 +21,8 @@ tests_unit_control_notify_test_notifier_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_control_notify_test_notifier_LDFLAGS = $(WRAP_HEAP)
 tests_unit_control_notify_test_notify_SOURCES = tests/unit/control/notify/test_notify.c $(notify_fixture)
 tests_unit_control_notify_test_notify_LDFLAGS = $(WRAP_HEAP)
+tests_unit_control_notify_test_requests_SOURCES = tests/unit/control/notify/test_requests.c $(notify_fixture)
+tests_unit_control_notify_test_requests_LDFLAGS = $(WRAP_HEAP)
 tests_unit_control_notify_test_rules_SOURCES = tests/unit/control/notify/test_rules.c $(notify_fixture)
 tests_unit_control_notify_test_rules_LDFLAGS = $(WRAP_HEAP)
 tests_unit_control_notify_test_shares_SOURCES = tests/unit/control/notify/test_shares.c $(notify_fixture)

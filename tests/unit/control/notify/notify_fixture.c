@@ -323,3 +323,19 @@ void notify_add(struct notify_fixture *f, const char *service, const char *id, u
                     &(struct test_instance){.id = id, .address = "10.0.0.1", .lease_ms = lease_ms, .check = "ttl 1d"});
     dns_fixture_report(&f->dns, service, id, CHECK_PASSING);
 }
+
+void notify_add_container(struct notify_fixture *f, const char *service, const char *id, const char *address,
+                          const char *source)
+{
+    const struct spec_input in = {.id = id, .address = address, .port = "80", .source = source};
+    struct event ev = {.type = EVENT_REGISTER, .service = service, .id = id};
+    must(spec_new(&in, &spec_default_limits, &ev.u.reg.spec, NULL) == 0);
+    dns_fixture_event(&f->dns, &ev);
+    spec_unref(ev.u.reg.spec);
+}
+
+void notify_crash(struct notify_fixture *f, const char *service, const char *id)
+{
+    struct event ev = {.type = EVENT_DEREGISTER, .service = service, .id = id, .u.deregister.has_crashed = true};
+    dns_fixture_event(&f->dns, &ev);
+}

@@ -76,6 +76,11 @@ void notify_restart(struct notify_fixture *f, size_t node);
 void notify_fixture_set_leader(struct notify_fixture *f, int node);
 /* Registers an instance at 10.0.0.1 with a passing TTL check. */
 void notify_add(struct notify_fixture *f, const char *service, const char *id, uint32_t lease_ms);
+/* Registers a healthy instance with a SOURCE, such as "container web1 on app1". */
+void notify_add_container(struct notify_fixture *f, const char *service, const char *id, const char *address,
+                          const char *source);
+/* Deregisters an instance whose process has crashed. */
+void notify_crash(struct notify_fixture *f, const char *service, const char *id);
 /* Returns the messages received since the last call, one per line. Times are seconds since the start of the test. */
 const char *notify_log(struct notify_fixture *f);
 struct loop_time notify_now(const struct notify_fixture *f);

@@ -196,6 +196,28 @@ static void write_is_retried_after_allocation_failure(void **state)
     assert_int_equal(writes, 1);
 }
 
+/* `rollcall deregister` and `rollcall cluster remove` find a lost instance by its address and its author. */
+static void lost_instance_keeps_its_address_and_author(void **state)
+{
+    const struct spec_input in = {.id = "a", .address = "10.0.0.1", .port = "80", .author = "local:shop"};
+    struct alert_event event = {.number = 1, .kind = ALERT_CRASHED, .service = "web", .subject = "a"};
+    char address[ADDRESS_TEXT_MAX];
+    assert_int_equal(spec_new(&in, &spec_default_limits, &event.spec, NULL), 0);
+    alert_history_restore(events, &event);
+    event.number = 2;
+    event.kind = ALERT_PASSING;
+    alert_history_restore(events, &event);
+    spec_unref(event.spec);
+    advance(0);
+    alert_tracker_free(events);
+    start_process();
+    const struct instance_spec *lost = alert_history_next(events, 0)->spec;
+    assert_non_null(lost);
+    assert_string_equal(spec_address(lost, address), "10.0.0.1");
+    assert_string_equal(spec_author(lost), "local:shop");
+    assert_null(alert_history_next(events, 1)->spec);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -206,6 +228,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(running_node_ignores_stored_history, setup, teardown),
         cmocka_unit_test_setup_teardown(malformed_entries_are_skipped, setup, teardown),
         cmocka_unit_test_setup_teardown(write_is_retried_after_allocation_failure, setup, teardown),
+        cmocka_unit_test_setup_teardown(lost_instance_keeps_its_address_and_author, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

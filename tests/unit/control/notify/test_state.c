@@ -10,6 +10,8 @@
 
 #include <cmocka.h>
 
+#include "control/notify/alerts.h"
+#include "control/notify/announcement.h"
 #include "tests/unit/control/notify/notify_fixture.h"
 
 #define MINUTE 60000
@@ -322,6 +324,49 @@ static void malformed_state_is_skipped(void **state)
     notify_fixture_fini(&f);
 }
 
+/* A saved alert may be out of date, and the other nodes would send it as a new one. */
+static void node_announces_only_its_own_verified_alerts(void **state)
+{
+    notify_fixture_init(&f, 1, OPS);
+    struct alert_tracker *tracker = f.nodes[0].events;
+    const struct alert_event saved = {.number = 1, .kind = ALERT_DEGRADED, .subject = "saved", .reason = "old"};
+    const struct condition conditions[] = {
+        {.subject = "store", .severity = SEVERITY_CRITICAL, .reason = "full"},
+        {.subject = "key of node n0", .severity = SEVERITY_WARNING, .names_node = true, .reason = "expires"},
+        {.subject = "node b", .is_cluster_wide = true, .reason = "lost"},
+        {.subject = CONDITION_ETCD, .reason = "unreachable"},
+        {.subject = "resolved", .reason = "for a moment"},
+        {.subject = "resolved"},
+    };
+    assert_non_null(alert_tracker_restore(tracker, &saved, 1, SEVERITY_WARNING));
+    for (size_t i = 0; i < sizeof(conditions) / sizeof(*conditions); i++)
+        alert_tracker_condition(tracker, &conditions[i], 5);
+    announcement_write(f.nodes[0].notify, &f.log);
+    assert_string_equal(notify_log(&f),
+                        "notifier ops\nalert 2 store of node n0\tfull\nalert 1 key of node n0\texpires\n");
+    notify_fixture_fini(&f);
+}
+
+static void alert_that_another_node_sends_is_taken_over_when_it_no_longer_does(void **state)
+{
+    notify_fixture_init(&f, 1, OPS);
+    struct condition c = {
+        .subject = "key of node b", .severity = SEVERITY_WARNING, .is_cluster_wide = true, .reason = "expires"};
+    const uint64_t excluded[] = {NOTIFY_ALL, 0, NOTIFY_ALL};
+    for (size_t i = 0; i < 3; i++) {
+        c.excluded = excluded[i];
+        alert_tracker_condition(f.nodes[0].events, &c, notify_now(&f).wall_us);
+        notify_step(&f);
+        notify_advance(&f, MINUTE);
+    }
+    c.reason = NULL; /* The other node also sends the recovery. */
+    alert_tracker_condition(f.nodes[0].events, &c, notify_now(&f).wall_us);
+    notify_step(&f);
+    notify_advance(&f, MINUTE);
+    assert_string_equal(notify_log(&f), "70 ops: degraded key of node b\n");
+    notify_fixture_fini(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -337,6 +382,8 @@ int main(void)
         cmocka_unit_test(nodes_use_distinct_message_ids),
         cmocka_unit_test(takeover_during_delivery_loses_nothing),
         cmocka_unit_test(malformed_state_is_skipped),
+        cmocka_unit_test(node_announces_only_its_own_verified_alerts),
+        cmocka_unit_test(alert_that_another_node_sends_is_taken_over_when_it_no_longer_does),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

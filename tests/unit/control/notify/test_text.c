@@ -361,6 +361,51 @@ static void summary_names_containers_and_shortages(void **state)
     assert_summary(&m, "web: tag primary missing");
 }
 
+static void line_names_a_container_once(void **state)
+{
+    struct spec_input in = {.address = "10.0.0.1", .port = "80", .source = "container web1 on app1"};
+    struct alert_event event = critical("a", "container web1 on app1", 4);
+    struct notify_message m = message(&event, 1);
+    assert_int_equal(spec_new(&in, &spec_default_limits, &event.spec, NULL), 0);
+    notify_line(&m, &out);
+    assert_out("web: container web1 on app1 critical; web: container web1 on app1 at 10.0.0.1:80 has failed");
+    spec_unref(event.spec);
+    in.source = "web.conf";
+    event.reason = "x";
+    assert_int_equal(spec_new(&in, &spec_default_limits, &event.spec, NULL), 0);
+    notify_line(&m, &out);
+    assert_out("web: a critical; web: a at 10.0.0.1:80 has failed: x");
+    spec_unref(event.spec);
+}
+
+static void removal_is_worded_for_its_subject(void **state)
+{
+    struct alert_event event = critical("a", "", 4);
+    event.kind = ALERT_REMOVED;
+    struct notify_message m = message(&event, 1);
+    notify_line(&m, &out);
+    assert_out("web: a removed; web: a was removed while unhealthy");
+    event.service = NULL;
+    event.subject = "node b";
+    m.n_services = 0;
+    notify_line(&m, &out);
+    assert_out("registry: node b removed; registry: node b is gone, and no longer monitored");
+}
+
+static void alertmanager_tells_the_shortages_apart(void **state)
+{
+    struct alert_event events[] = {critical(SHORTAGE_OF_INSTANCES, "", 4), critical(SHORTAGE_OF_TAG "primary", "", 4)};
+    const char *const labels[] = {"\"alertname\":\"RollcallTooFewInstances\",\"severity\":\"warning\"",
+                                  "\"alertname\":\"RollcallTagMissing\",\"severity\":\"critical\""};
+    for (size_t i = 0; i < 2; i++) {
+        events[i].kind = ALERT_SHORTAGE;
+        struct notify_message m = message(&events[i], 1);
+        notify_body(&m, &(struct config_notify){.format = CONFIG_FORMAT_ALERTMANAGER}, &out);
+        assert_non_null(strstr(buf_cstr(&out), labels[i]));
+        buf_reset(&out);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -379,6 +424,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(chat_messages_are_shortened, setup, teardown),
         cmocka_unit_test_setup_teardown(alertmanager_alerts_fire_and_resolve, setup, teardown),
         cmocka_unit_test(summary_names_containers_and_shortages),
+        cmocka_unit_test_setup_teardown(line_names_a_container_once, setup, teardown),
+        cmocka_unit_test_setup_teardown(removal_is_worded_for_its_subject, setup, teardown),
+        cmocka_unit_test_setup_teardown(alertmanager_tells_the_shortages_apart, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
