@@ -40,7 +40,7 @@ static int teardown(void **state)
     return 0;
 }
 
-static void explain(const char *name)
+static int try_explain(const char *name)
 {
     struct loop_time t = notify_now(&f);
     const struct explain_request request = {.registry = f.dns.registry,
@@ -54,7 +54,12 @@ static void explain(const char *name)
     struct json json = json_begin(&reply, false);
     struct writer w = writer_json(&json);
     writer_open_map(&w, NULL);
-    assert_int_equal(explain_name(&request, name, (const char *[]){NULL, NULL}, &w, NULL), 0);
+    return explain_name(&request, name, (const char *[]){NULL, NULL}, &w, NULL);
+}
+
+static void explain(const char *name)
+{
+    assert_int_equal(try_explain(name), 0);
 }
 
 static void expect(const char *part)
@@ -132,6 +137,22 @@ static void crash_loop_is_explained_while_the_instance_passes(void **state)
     expect(": ttl 1d\"");
 }
 
+static void instance_of_consul_shows_the_output_of_its_checks_unless_consul_is_silent(void **state)
+{
+    const struct meta meta[] = {{META_CONSUL_IMPORT, "dc1"}, {META_OUTPUT "1", "slow disk"}};
+    struct spec_input in = {.id = "a", .address = "10.0.0.1", .port = "80", .meta = meta, .n_meta = 2};
+    const char *const causes[] = {": slow disk\"", SILENT_CONSUL_REASON};
+    for (size_t i = 0; i < 2; i++) {
+        struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = "a", .u.reg.is_imported = true};
+        assert_int_equal(spec_new(&in, &spec_default_limits, &ev.u.reg.spec, NULL), 0);
+        dns_fixture_event(&f.dns, &ev);
+        spec_unref(ev.u.reg.spec);
+        explain("web");
+        expect(causes[i]);
+        in.silent = SILENT_UNPROBED;
+    }
+}
+
 static void on_empty_is_explained(void **state)
 {
     dns_fixture_policy(&f.dns, &(struct service_policy){.ttl_s = 5, .on_empty = ON_EMPTY_ALL}, NULL, 0);
@@ -145,12 +166,16 @@ static void on_empty_is_explained(void **state)
 static void vanished_service_with_a_dot_in_its_name_is_explained(void **state)
 {
     notify_add(&f, "db.eu", "a", 0);
+    explain("db.eu");
+    expect("because the service's name contains a dot");
     notify_crash(&f, "db.eu", "a");
     explain("DB.eu");
     expect("\"name\":\"db.eu.service.local");
     expect("The service db.eu is down: no instance is registered, and 1 expired or crashed.");
     explain("db.us");
     expect("The name is outside this server's domains.");
+    access_login(&client, tokens, "0123456789abcdef-shop");
+    assert_int_equal(try_explain("db.eu"), ERR_NOPERM);
 }
 
 static void virtual_addresses_are_explained_by_their_names_and_their_service(void **state)
@@ -168,7 +193,7 @@ static void virtual_addresses_are_explained_by_their_names_and_their_service(voi
     explain("web");
     expect("[\"3 instances of web, 3 of them included in responses.\",\"virtual.web has");
     expect("\"virtual.eu.web has");
-    explain("service.local");
+    explain("ns.service.local");
     expect("[\"The name is defined by static zone data.\"]");
 }
 
@@ -188,6 +213,7 @@ static void different_ports_suggest_only_a_virtual_address_of_the_whole_service(
 
 static void containers_on_different_hosts_must_not_share_an_address(void **state)
 {
+    add("web", (struct test_instance){.id = "0", .address = "172.17.0.4"});
     notify_add_container(&f, "web", "a", "172.17.0.2", "container a on app1");
     notify_add_container(&f, "web", "b", "172.17.0.3", "container b on app1");
     notify_add_container(&f, "web", "c", "172.17.0.4", "container c on app1");
@@ -213,6 +239,7 @@ int main(void)
         TEST(rows_say_whether_an_instance_is_served_and_why),
         TEST(drained_host_is_explained_with_its_reason),
         TEST(crash_loop_is_explained_while_the_instance_passes),
+        TEST(instance_of_consul_shows_the_output_of_its_checks_unless_consul_is_silent),
         TEST(on_empty_is_explained),
         TEST(vanished_service_with_a_dot_in_its_name_is_explained),
         TEST(virtual_addresses_are_explained_by_their_names_and_their_service),

@@ -177,6 +177,7 @@ static void start_server(struct alert_tracker *saved)
 {
     notify_restart(&f, 0);
     copy_history(saved, tracker());
+    copy_history(saved, tracker()); /* A node loads the history again when it becomes the leader. */
     alert_tracker_free(saved);
     alert_tracker_recall(tracker(), now_us());
 }
@@ -478,6 +479,35 @@ static void new_checks_get_a_new_allowance(void **state)
     expect_after(SECOND, "critical web/b (1/2)");
 }
 
+static void shortage_that_ends_in_time_leaves_the_next_a_full_allowance(void **state)
+{
+    notify_add(&f, "web", "a", 0);
+    set_policy((struct service_policy){.ttl_s = 5, .min_instances = 2});
+    expect_after(30 * SECOND, "");
+    notify_add(&f, "web", "b", 0);
+    dns_fixture_remove(&f.dns, "web", "b");
+    expect_after(START_ALLOWANCE_MS - SECOND, "");
+    expect_after(SECOND, "shortage web/instance count (1/1)");
+}
+
+static void drain_of_a_starting_instance_counts_as_an_abandoned_start(void **state)
+{
+    start("a", CHECK_OF_CONTAINER);
+    dns_fixture_drain(&f.dns, "web", "a", false);
+    start("b", CHECK_OF_CONTAINER);
+    expect_after(START_ALLOWANCE_MS, "service_down web/ (0/2)");
+}
+
+static void healthy_instance_ends_a_pending_verdict(void **state)
+{
+    start("a", CHECK_OF_CONTAINER);
+    dns_fixture_remove(&f.dns, "web", "a");
+    notify_add(&f, "web", "b", 0);
+    dns_fixture_remove(&f.dns, "web", "b");
+    start("c", CHECK_OF_CONTAINER);
+    expect_after(2 * MINUTE, "");
+}
+
 static void allowances_end_in_bounded_batches(void **state)
 {
     char id[16];
@@ -577,6 +607,33 @@ static void losses_on_a_drained_host_raise_no_alert(void **state)
     assert_true(alert_has_vanished(tracker(), "web"));
 }
 
+static void draining_the_host_ends_an_outage(void **state)
+{
+    notify_add(&f, "web", "a", 0);
+    report("a", CHECK_CRITICAL);
+    skip_events();
+    dns_fixture_event(&f.dns, &(struct event){.type = EVENT_OVERRIDE, .id = "10.0.0.1"});
+    expect_after(START_ALLOWANCE_MS, "removed web/a (0/1), removed web/ (0/1)");
+    dns_fixture_remove(&f.dns, "web", "a");
+    assert_false(alert_has_vanished(tracker(), "web"));
+}
+
+static void failed_instance_that_expires_needs_a_replacement(void **state)
+{
+    notify_add(&f, "web", "a", 10 * SECOND);
+    notify_add(&f, "web", "b", 0);
+    notify_add(&f, "web", "c", 0);
+    report("a", CHECK_CRITICAL);
+    expect_after(11 * SECOND, "critical web/a (2/3), expired web/a (2/2)");
+    crash("b");
+    crash("c");
+    notify_add(&f, "web", "b", 0);
+    skip_events();
+    report("b", CHECK_WARNING); /* Neither this change nor the next brings a healthy instance. */
+    start("d", "ttl 1d");
+    expect_after(0, "");
+}
+
 static void instance_that_never_passed_needs_no_replacement(void **state)
 {
     notify_add(&f, "web", "a", 0);
@@ -604,6 +661,9 @@ static void instances_of_consul_only_count_towards_other_alerts(void **state)
     expect_after(0, "crashed web/a (0/0), service_down web/ (0/0)");
     dns_fixture_event(&f.dns, &ev);
     expect_after(0, "service_up web/ (1/1)");
+    set_policy((struct service_policy){.ttl_s = 5, .min_instances = 1});
+    notify_restart(&f, 0);
+    expect_after(2 * MINUTE, "shortage web/instance count (0/0), service_down web/ (0/0)");
     spec_unref(ev.u.reg.spec);
 }
 
@@ -685,13 +745,16 @@ static void loop_of_another_service_does_not_prolong_an_outage(void **state)
 
 /* ── check tags ── */
 
-static void draining_the_holder_of_a_tag_is_silent(void **state)
+static void drain_and_restart_of_the_holder_of_a_tag_are_silent(void **state)
 {
     start("a", "ttl 1d tag=primary");
     start("b", "ttl 1d tag=primary");
     report("a", CHECK_PASSING);
     dns_fixture_drain(&f.dns, "web", "a", false);
     expect_after(2 * MINUTE, "");
+    report("b", CHECK_PASSING);
+    start("b", "ttl 2d");
+    expect_after(SECOND, "");
 }
 
 static void tag_is_missed_only_while_an_instance_could_get_it(void **state)
@@ -719,6 +782,10 @@ static void default_check_can_give_a_tag(void **state)
     report("a", CHECK_PASSING);
     report("a", CHECK_CRITICAL);
     expect_after(0, "shortage web/tag primary (1/1)");
+    start("b", "ttl 1d tag=other");
+    report("b", CHECK_PASSING);
+    crash("b"); /* No instance is left that could get its tag. */
+    assert_false(is_active("web", "tag other"));
     free(check);
 }
 
@@ -858,6 +925,14 @@ static void saved_alert_is_verified_early_only_if_the_health_is_known(void **sta
     assert_true(is_active("web", NULL));
 }
 
+static void saved_alert_gets_the_spec_of_an_instance_that_registers_later(void **state)
+{
+    restore("a", ALERT_CRITICAL, 1, "");
+    start("a", "ttl 1d");
+    assert_non_null(latest("a")->spec);
+    assert_false(alert_is_loss(tracker(), alert_of("web", "a")));
+}
+
 static void newest_saved_copy_of_an_alert_wins(void **state)
 {
     restore("a", ALERT_CRITICAL, 10, "no disk");
@@ -926,6 +1001,9 @@ int main(void)
         TEST(failure_reason_is_that_of_the_present_state),
         TEST(checks_without_a_result_are_reported_after_the_allowance),
         TEST(new_checks_get_a_new_allowance),
+        TEST(shortage_that_ends_in_time_leaves_the_next_a_full_allowance),
+        TEST(drain_of_a_starting_instance_counts_as_an_abandoned_start),
+        TEST(healthy_instance_ends_a_pending_verdict),
         TEST(allowances_end_in_bounded_batches),
         TEST(only_instances_that_did_not_deregister_have_vanished),
         TEST(service_has_vanished_if_a_check_removes_it_during_the_start),
@@ -933,6 +1011,8 @@ int main(void)
         TEST(shortages_and_server_alerts_are_no_losses),
         TEST(crash_during_a_drain_is_a_failure),
         TEST(losses_on_a_drained_host_raise_no_alert),
+        TEST(draining_the_host_ends_an_outage),
+        TEST(failed_instance_that_expires_needs_a_replacement),
         TEST(instance_that_never_passed_needs_no_replacement),
         TEST(instances_of_consul_only_count_towards_other_alerts),
         TEST(crash_names_its_container),
@@ -941,7 +1021,7 @@ int main(void)
         TEST(new_instance_does_not_continue_the_crashes_of_one_that_is_back),
         TEST(successor_continues_only_a_recent_alert),
         TEST(loop_of_another_service_does_not_prolong_an_outage),
-        TEST(draining_the_holder_of_a_tag_is_silent),
+        TEST(drain_and_restart_of_the_holder_of_a_tag_are_silent),
         TEST(tag_is_missed_only_while_an_instance_could_get_it),
         TEST(default_check_can_give_a_tag),
         TEST(restart_keeps_the_reason_and_the_start_of_an_alert),
@@ -953,6 +1033,7 @@ int main(void)
         TEST(restart_continues_a_pending_verdict),
         TEST(saved_outage_needs_no_saved_instance),
         TEST(saved_alert_is_verified_early_only_if_the_health_is_known),
+        TEST(saved_alert_gets_the_spec_of_an_instance_that_registers_later),
         TEST(newest_saved_copy_of_an_alert_wins),
         TEST(saved_alert_about_the_server_ends_unless_it_is_reported_again),
         TEST(restoring_an_alert_survives_allocation_failure),

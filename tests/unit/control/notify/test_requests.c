@@ -223,6 +223,10 @@ static void silence_is_saved_for_release_1_0_until_all_nodes_are_upgraded(void *
     expect_commit("all/silence/web=\nset web=shop " IN_A_MINUTE ":shop new\n");
     assert_int_equal(silence(&ops, "web", "1m", "newer"), 0);
     expect_commit("set web=ops " IN_A_MINUTE ":shop newer\n");
+    struct loop_time t = notify_now(&f);
+    const struct notify_silence over = {.service = "db", .until_us = t.wall_us, .note = ""};
+    assert_int_equal(notify_silence(notify, &over, &t, NULL), 0);
+    assert_string_equal(notify_log(&f), "all/silence/db=\n");
 }
 
 static void setting_takes_precedence_over_a_silence_of_release_1_0(void **state)
