@@ -1,10 +1,9 @@
-/* Tests which registry changes produce alert events, and of what kind. */
+/* Tests which registry changes produce alert events, what they say, and how alerts outlast a restart. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include <cmocka.h>
@@ -62,7 +61,7 @@ static uint64_t now_us(void)
     return notify_now(&f).wall_us;
 }
 
-/* Lets time pass, and compares the events since the last call. Like a busy server, it also runs when no timer is due. */
+/* Lets time pass, and compares the events since the last call. As on a busy server, the node runs every second. */
 static void expect_after(uint64_t ms, const char *events)
 {
     for (uint64_t passed_ms = 0; passed_ms < ms; passed_ms += SECOND) {
@@ -550,6 +549,8 @@ static void only_instances_that_did_not_deregister_have_vanished(void **state)
     assert_string_equal(vanished(NULL), "web");
     assert_true(alert_has_vanished(tracker(), "web"));
     assert_false(alert_has_vanished(tracker(), "db"));
+    const struct access_client without_rights = {.token = NULL};
+    assert_null(alert_next_vanished(tracker(), &without_rights, "web", &(struct alert *){NULL}));
 
     start("expires", "ttl 1d");
     assert_string_equal(vanished("web"), "crashes drained removed");
@@ -775,9 +776,10 @@ static void tag_is_missed_only_while_an_instance_could_get_it(void **state)
 
 static void default_check_can_give_a_tag(void **state)
 {
-    struct check_spec *check;
-    assert_int_equal(check_spec_new("ttl 1d tag=primary", &check, NULL), 0);
-    set_policy((struct service_policy){.ttl_s = 5, .check = check});
+    static struct check_spec check;
+    static char strings[CHECK_STRINGS_MAX];
+    assert_int_equal(check_spec_parse("ttl 1d tag=primary", strings, &check, NULL), 0);
+    set_policy((struct service_policy){.ttl_s = 5, .check = &check});
     start("a", NULL);
     report("a", CHECK_PASSING);
     report("a", CHECK_CRITICAL);
@@ -786,7 +788,6 @@ static void default_check_can_give_a_tag(void **state)
     report("b", CHECK_PASSING);
     crash("b"); /* No instance is left that could get its tag. */
     assert_false(is_active("web", "tag other"));
-    free(check);
 }
 
 /* ── restarts ── */
@@ -876,6 +877,62 @@ static void restart_forgets_losses_after_a_day(void **state)
     assert_true(is_active("web", "stays"));
 }
 
+static void pass_a_day(void)
+{
+    notify_step(&f);
+    f.dns.now_ms += ALERT_RETENTION_MS;
+    notify_step(&f);
+}
+
+static void alerts_of_what_is_gone_or_resolved_are_kept_for_a_day(void **state)
+{
+    add_and_crash("a", 1);
+    notify_add(&f, "db", "b", 0);
+    dns_fixture_report(&f.dns, "db", "b", CHECK_CRITICAL);
+    dns_fixture_report(&f.dns, "db", "b", CHECK_PASSING);
+    restart();
+    const struct condition lost = {.subject = "node b", .is_cluster_wide = true, .reason = "lost"};
+    alert_tracker_condition(tracker(), &lost, now_us());
+    expect_after(MINUTE, "degraded /node b (0/0)");
+    pass_a_day();
+    expect_after(0, "removed web/a (0/0), removed web/ (0/0)");
+    assert_string_equal(latest("a")->reason, "it has been gone for a day");
+    assert_null(alert_latest(tracker(), "db", "b"));
+    assert_null(alert_latest(tracker(), NULL, "node b"));
+    pass_a_day();
+    assert_null(alert_tracker_next(tracker(), NULL));
+}
+
+static void crash_is_forgotten_with_its_alert(void **state)
+{
+    notify_add(&f, "web", "stays", 0);
+    add_and_crash("a", 1);
+    report("stays", CHECK_CRITICAL);
+    pass_a_day();
+    pass_a_day();
+    assert_null(alert_latest(tracker(), "web", "a"));
+    add_and_crash("b", 1);
+    assert_true(is_active("web", "b"));
+}
+
+static void history_adds_details_only_to_the_same_kind_of_alert(void **state)
+{
+    notify_add(&f, "web", "a", 0);
+    notify_add(&f, "web", "b", 0);
+    for (int i = 0; i < CRASH_LOOP_CRASHES; i++) {
+        notify_advance(&f, SECOND);
+        report("a", CHECK_PASSING);
+        fail_with("a", "no disk");
+    }
+    fail_with("b", "no disk");
+    restore("a", ALERT_CRITICAL, 9000, "");
+    restore("b", ALERT_EXPIRED, 9002, "");
+    alert_tracker_recall(tracker(), now_us());
+    assert_int_equal(latest("a")->number, 9000);
+    assert_int_equal(latest("b")->kind, ALERT_EXPIRED);
+    assert_false(alert_instance_is_looping(tracker(), instance("a")));
+}
+
 static void restart_continues_a_crash_loop(void **state)
 {
     notify_add(&f, "web", "b", 0);
@@ -905,6 +962,20 @@ static void saved_outage_needs_no_saved_instance(void **state)
     restore(NULL, ALERT_SERVICE_DOWN, 1, "");
     expect_after(3 * MINUTE, "");
     assert_true(alert_has_vanished(tracker(), "web"));
+}
+
+static void saved_loss_needs_one_more_healthy_instance(void **state)
+{
+    notify_add(&f, "web", "b", 0);
+    const struct alert_event event = {.number = 1, .kind = ALERT_EXPIRED, .service = "web", .subject = "a"};
+    const struct alert *alert = alert_tracker_restore(tracker(), &event, 77, SEVERITY_WARNING);
+    assert_int_equal(alert->severity, SEVERITY_WARNING);
+    assert_true(alert->is_cluster_wide);
+    expect_after(MINUTE, "");
+    assert_string_equal(vanished("web"), "a");
+    notify_add(&f, "web", "c", 0);
+    expect_after(0, "removed web/a (2/2)");
+    assert_int_equal(latest("a")->since_us, 77);
 }
 
 static void saved_alert_is_verified_early_only_if_the_health_is_known(void **state)
@@ -1029,9 +1100,13 @@ int main(void)
         TEST(restart_reports_what_has_changed_meanwhile),
         TEST(restart_keeps_a_loss_until_it_is_replaced),
         TEST(restart_forgets_losses_after_a_day),
+        TEST(alerts_of_what_is_gone_or_resolved_are_kept_for_a_day),
+        TEST(crash_is_forgotten_with_its_alert),
+        TEST(history_adds_details_only_to_the_same_kind_of_alert),
         TEST(restart_continues_a_crash_loop),
         TEST(restart_continues_a_pending_verdict),
         TEST(saved_outage_needs_no_saved_instance),
+        TEST(saved_loss_needs_one_more_healthy_instance),
         TEST(saved_alert_is_verified_early_only_if_the_health_is_known),
         TEST(saved_alert_gets_the_spec_of_an_instance_that_registers_later),
         TEST(newest_saved_copy_of_an_alert_wins),

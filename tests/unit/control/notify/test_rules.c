@@ -58,8 +58,7 @@ static void report(const char *id, enum check_status status)
 
 static void crash(const char *id)
 {
-    struct event ev = {.type = EVENT_DEREGISTER, .service = "web", .id = id, .u.deregister.has_crashed = true};
-    dns_fixture_event(&f.dns, &ev);
+    notify_crash(&f, "web", id);
 }
 
 static void require_instances(uint16_t count)

@@ -367,6 +367,31 @@ static void alert_that_another_node_sends_is_taken_over_when_it_no_longer_does(v
     notify_fixture_fini(&f);
 }
 
+static void cluster_node_shares_its_notifiers_with_the_others(void **state)
+{
+    static const struct node_list nodes = {.feature_level = FEATURE_LEVEL_OWN};
+    char name[CONFIG_NOTIFY_NAME_MAX + 1] = "", config[128], id[NOTIFY_NOTIFIER_ID_MAX + 1];
+    memset(name, 'n', CONFIG_NOTIFY_NAME_MAX);
+    snprintf(config, sizeof(config), "[notify %s]\ntype = syslog\n", name);
+    notify_fixture_init(&f, 1, "");
+    struct notify *notify = f.nodes[0].notify;
+    notify_join_cluster(notify, &nodes);
+    notify_reload(&f, config);
+    snprintf(id, sizeof(id), "%s@%08x", name, (unsigned)notify_config_hash(notify_config(f.config)));
+    assert_int_not_equal(notify_bit_of(notify, id), 0);
+    assert_int_equal(notify_sending(notify) & notify_all_bits(notify), 0);
+
+    notify_fixture_set_leader(&f, 0);
+    notify_add(&f, "web", "a", 0);
+    dns_fixture_report(&f.dns, "web", "a", CHECK_CRITICAL);
+    notify_advance(&f, MINUTE);
+    unsigned n_writes = f.n_writes;
+    assert_int_not_equal(n_writes, 0);
+    notify_reload(&f, ""); /* Another node may still need the saved state. */
+    assert_int_equal(f.n_writes, n_writes);
+    notify_fixture_fini(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -384,6 +409,7 @@ int main(void)
         cmocka_unit_test(malformed_state_is_skipped),
         cmocka_unit_test(node_announces_only_its_own_verified_alerts),
         cmocka_unit_test(alert_that_another_node_sends_is_taken_over_when_it_no_longer_does),
+        cmocka_unit_test(cluster_node_shares_its_notifiers_with_the_others),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -392,7 +392,7 @@ static void removal_is_worded_for_its_subject(void **state)
     assert_out("registry: node b removed; registry: node b is gone, and no longer monitored");
 }
 
-static void alertmanager_tells_the_shortages_apart(void **state)
+static void alertmanager_has_a_name_for_each_shortage(void **state)
 {
     struct alert_event events[] = {critical(SHORTAGE_OF_INSTANCES, "", 4), critical(SHORTAGE_OF_TAG "primary", "", 4)};
     const char *const labels[] = {"\"alertname\":\"RollcallTooFewInstances\",\"severity\":\"warning\"",
@@ -426,7 +426,7 @@ int main(void)
         cmocka_unit_test(summary_names_containers_and_shortages),
         cmocka_unit_test_setup_teardown(line_names_a_container_once, setup, teardown),
         cmocka_unit_test_setup_teardown(removal_is_worded_for_its_subject, setup, teardown),
-        cmocka_unit_test_setup_teardown(alertmanager_tells_the_shortages_apart, setup, teardown),
+        cmocka_unit_test_setup_teardown(alertmanager_has_a_name_for_each_shortage, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
