@@ -25,9 +25,9 @@ struct outage_reporter {
     /* Masks of this node's notifiers: those through which it reports the outage, those that a responding node has in
      * the current search, and those of the node that is being probed. */
     uint64_t own, covered, probed;
-    uint64_t probe_ms;    /* Earliest time of the next probe, on the monotonic clock. */
-    uint64_t members_ms;  /* Until then, the errors of etcd members may date from an outage or a removal. */
-    unsigned n_forgotten; /* The number of forgotten nodes at the last check. */
+    uint64_t probe_ms;              /* Earliest time of the next probe, on the monotonic clock. */
+    uint64_t members_ms;            /* Until then, the errors of etcd members may date from an outage or a removal. */
+    unsigned n_forgotten;           /* The number of forgotten nodes at the last check. */
     char after[HOST_NAME_SIZE + 1]; /* Sort key of the last node probed. The search continues after it. */
 };
 
