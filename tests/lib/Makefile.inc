@@ -13,6 +13,11 @@ etcd_model_sources = tests/lib/fakes/etcd_model.c \
 	tests/lib/c/virtual_time.c tests/lib/c/virtual_time.h
 EXTRA_DIST += tests/lib/c/config_text.h tests/lib/c/sample_result.h tests/lib/fakes/systemctl
 
+# To run libev's timers on virtual time, add $(virtual_timers) to _SOURCES and $(WRAP_TIMERS) to _LDFLAGS.
+virtual_timers = tests/lib/c/virtual_timers.c tests/lib/c/virtual_timers.h
+WRAP_TIMERS = -Wl,--wrap=clock_mono_ms,--wrap=ev_now_update,--wrap=ev_timer_start,--wrap=ev_timer_stop \
+	-Wl,--wrap=ev_timer_again
+
 # To inject allocation failures, add $(heap) to _SOURCES and set _LDFLAGS to $(WRAP_HEAP).
 heap = tests/lib/c/heap.c tests/lib/c/heap.h
 WRAP_HEAP = $(AM_LDFLAGS) -Wl,--wrap=malloc -Wl,--wrap=calloc -Wl,--wrap=realloc -Wl,--wrap=strdup \

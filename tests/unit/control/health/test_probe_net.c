@@ -20,6 +20,7 @@
 #include <cmocka.h>
 
 #include "control/health/io/lookups.h"
+#include "control/health/io/request.h"
 #include "tests/lib/fakes/http_target.h"
 #include "tests/unit/control/health/probe_fixture.h"
 #include "base/array.h"
@@ -30,6 +31,33 @@ struct fixture {
     struct http_target *target;
     unsigned n_threads; /* before the test */
 };
+
+static CURLoption rejected_option;    /* libcurl rejects it, as it may for lack of memory. */
+static curl_write_callback on_header; /* of the latest request */
+
+CURLcode __real_curl_easy_setopt(CURL *easy, CURLoption option, ...);
+CURLcode __wrap_curl_easy_setopt(CURL *easy, CURLoption option, ...);
+
+CURLcode __wrap_curl_easy_setopt(CURL *easy, CURLoption option, ...)
+{
+    CURLcode code;
+    va_list args;
+    va_start(args, option);
+    if (option == rejected_option) {
+        code = CURLE_OUT_OF_MEMORY;
+    } else if (option == CURLOPT_HEADERFUNCTION) {
+        on_header = va_arg(args, curl_write_callback);
+        code = __real_curl_easy_setopt(easy, option, on_header);
+    } else if (option < CURLOPTTYPE_OBJECTPOINT) {
+        code = __real_curl_easy_setopt(easy, option, va_arg(args, long));
+    } else if (option < CURLOPTTYPE_OFF_T) {
+        code = __real_curl_easy_setopt(easy, option, va_arg(args, void *));
+    } else {
+        code = __real_curl_easy_setopt(easy, option, va_arg(args, curl_off_t));
+    }
+    va_end(args);
+    return code;
+}
 
 static unsigned count_threads(void)
 {
@@ -136,6 +164,86 @@ static void http_redirect_is_not_followed(void **state)
     struct fixture *f = *state;
     fixture_expect(&f->probes, http("/301"), CHECK_CRITICAL, "HTTP 301, expected 2xx (add redirects=3 to follow it)");
     assert_int_equal(http_target_requests(f->target), 1);
+}
+
+/* Evaluates a response with these header lines. Returns the target of its redirect, or else its verdict. */
+static const char *evaluate(const char *check, long status, const char *header)
+{
+    static char out[CHECK_OUTPUT_MAX + 16];
+    char strings[CHECK_STRINGS_MAX], lines[128];
+    struct check_spec spec;
+    struct result_texts texts;
+    struct err e;
+    assert_int_equal(check_spec_parse(check, strings, &spec, &e), 0);
+    struct probe_request r = {.spec = &spec, .target = {.host = "10.0.0.1", .port = 80}};
+    CURL *easy = curl_easy_init();
+    assert_int_equal(request_init(&r), 0);
+    assert_true(request_apply(&r, easy));
+    snprintf(lines, sizeof(lines), "%s", header);
+    for (char *line = lines; *line != '\0';)
+        line += on_header(line, 1, strcspn(line, "\n") + 1, &r);
+    struct probe_result result = request_verdict(&r, status, &texts);
+    assert_int_equal(result.is_rate_limited, status == 429);
+    const char *location = request_location(&r, status);
+    if (location != NULL)
+        snprintf(out, sizeof(out), "to %s", location);
+    else
+        snprintf(out, sizeof(out), "%s %s", check_status_name(result.status), result.summary);
+    curl_easy_cleanup(easy);
+    request_fini(&r);
+    return out;
+}
+
+static void http_redirect_goes_to_the_first_location_of_the_final_header(void **state)
+{
+    static const char check[] = "http:// redirects=1", no_redirect[] = "critical HTTP 302, expected 2xx";
+    assert_string_equal(evaluate(check, 302, "location: \t/a \r\nLocation: /b\r\n\r\n"), "to /a");
+    assert_string_equal(evaluate(check, 302, "Location: /a\r\n\r\nHTTP/1.1 302\r\nLocation:/b\r\n\r\n"), "to /b");
+    assert_string_equal(evaluate(check, 302, "Location: \r\n\r\nLocation: /trailer\r\n"), no_redirect);
+    assert_string_equal(evaluate(check, 201, "Location: /a\r\n\r\n"), "passing HTTP 201");
+}
+
+static void http_429_is_a_warning_unless_the_check_decides_otherwise(void **state)
+{
+    assert_string_equal(evaluate("http://", 429, ""), "warning HTTP 429");
+    assert_string_equal(evaluate("http:// warn=503", 429, ""), "warning HTTP 429");
+    assert_string_equal(evaluate("http:// expect=200", 429, ""), "critical HTTP 429, expected 200");
+    assert_string_equal(evaluate("http:// mode=consul expect=200", 429, ""), "warning HTTP 429");
+    assert_string_equal(evaluate("http:// mode=consul expect=429", 429, ""), "passing HTTP 429");
+    assert_string_equal(evaluate("http:// mode=consul warn=503", 429, ""), "critical HTTP 429, expected 2xx");
+}
+
+static void http_probe_does_not_start_without_one_of_its_options(void **state)
+{
+    static const CURLoption options[] = {
+        CURLOPT_SSLVERSION,          CURLOPT_PRIVATE,        CURLOPT_ERRORBUFFER,
+        CURLOPT_OPENSOCKETFUNCTION,  CURLOPT_OPENSOCKETDATA, CURLOPT_CLOSESOCKETFUNCTION,
+        CURLOPT_CLOSESOCKETDATA,     CURLOPT_NOSIGNAL,       CURLOPT_HTTP_VERSION,
+        CURLOPT_PATH_AS_IS,          CURLOPT_PROXY,          CURLOPT_USERAGENT,
+        CURLOPT_DNS_CACHE_TIMEOUT,   CURLOPT_CAINFO,         CURLOPT_CAPATH,
+        CURLOPT_SSL_VERIFYPEER,      CURLOPT_SSL_VERIFYHOST, CURLOPT_SSL_ENABLE_ALPN,
+        CURLOPT_SSL_SESSIONID_CACHE, CURLOPT_FRESH_CONNECT,  CURLOPT_FORBID_REUSE,
+        CURLOPT_CONNECT_ONLY};
+    struct fixture *f = *state;
+    struct check_spec check = adaptive("/ok");
+    check.text = "";
+    const struct probe_job job = {
+        .check_spec = &check, .spec = f->probes.spec, .service = "web", .id = "w1", .endpoint = f->probes.spec->port};
+    struct err e;
+    for (size_t i = 0; i < ARRAY_LEN(options); i++) {
+        rejected_option = options[i];
+        int rc = prober_start(f->probes.prober, &job, &e);
+        rejected_option = 0;
+        assert_int_equal(rc, ERR_NOMEM);
+    }
+    fixture_expect(&f->probes, adaptive("/ok"), CHECK_PASSING, "HTTP 200");
+}
+
+static void round_trip_is_measured_only_if_the_target_responds(void **state)
+{
+    struct fixture *f = *state;
+    assert_int_not_equal(fixture_probe(&f->probes, adaptive("/ok"))->round_trip_ms, 0);
+    assert_int_equal(fixture_probe(&f->probes, http("/empty"))->round_trip_ms, 0);
 }
 
 static void http_slow_response_times_out(void **state)
@@ -655,6 +763,10 @@ int main(void)
         TEST(http_other_status_is_critical),
         TEST(http_expected_status_is_configurable),
         TEST(http_redirect_is_not_followed),
+        TEST(http_redirect_goes_to_the_first_location_of_the_final_header),
+        TEST(http_429_is_a_warning_unless_the_check_decides_otherwise),
+        TEST(http_probe_does_not_start_without_one_of_its_options),
+        TEST(round_trip_is_measured_only_if_the_target_responds),
         TEST(http_slow_response_times_out),
         TEST(http_invalid_response_is_critical),
         TEST(http_refused_connection_is_critical),

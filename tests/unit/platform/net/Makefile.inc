@@ -1,6 +1,7 @@
 unit_tests += \
 	tests/unit/platform/net/test_acl \
 	tests/unit/platform/net/test_admission \
+	tests/unit/platform/net/test_curl_loop \
 	tests/unit/platform/net/test_name_servers \
 	tests/unit/platform/net/test_grpc \
 	tests/unit/platform/net/test_hostnet
@@ -13,3 +14,7 @@ tests_unit_platform_net_test_grpc_LDFLAGS = $(WRAP_HEAP)
 tests_unit_platform_net_test_name_servers_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_platform_net_test_hostnet_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_platform_net_test_hostnet_LDFLAGS = -Wl,--wrap=log_event
+tests_unit_platform_net_test_curl_loop_SOURCES = tests/unit/platform/net/test_curl_loop.c $(heap) \
+	$(virtual_timers)
+tests_unit_platform_net_test_curl_loop_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_platform_net_test_curl_loop_LDFLAGS = $(WRAP_HEAP) $(WRAP_TIMERS) -Wl,--wrap=curl_easy_setopt

@@ -1,0 +1,270 @@
+/* Tests which connections stay open between HTTP probes, and how often they are tested, on virtual time. Each
+ * connection is a socket pair. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
+#include "control/health/io/hold.h"
+#include "tests/lib/c/heap.h"
+#include "tests/lib/c/virtual_timers.h"
+
+#define ENDPOINT        7
+#define CONNECTIONS_MAX 32
+#define MINUTE_MS       60000
+
+static struct {
+    struct idle_connections idle;
+    struct holds holds;
+    struct {
+        int ours, theirs;
+        bool is_watched;
+    } connections[CONNECTIONS_MAX];
+    int n;
+    long n_blocks; /* allocated before the test */
+} f;
+
+/* These functions take the place of idle.c. */
+
+void idle_watch(struct idle_connections *c, int fd, uint64_t endpoint)
+{
+    assert_int_equal(endpoint, ENDPOINT);
+    f.connections[f.n - 1].is_watched = fd == f.connections[f.n - 1].ours;
+}
+
+void idle_unwatch(struct idle_connections *c, int fd)
+{
+    for (int i = 0; i < f.n; i++)
+        if (f.connections[i].ours == fd)
+            f.connections[i].is_watched = false;
+}
+
+static int setup(void **state)
+{
+    memset(&f, 0, sizeof(f));
+    f.n_blocks = heap_live();
+    virtual_timers_reset(100 * MINUTE_MS);
+    return holds_init(&f.holds, &f.idle);
+}
+
+static int teardown(void **state)
+{
+    holds_fini(&f.holds);
+    assert_int_equal(heap_live(), f.n_blocks);
+    assert_int_equal(virtual_timers_next_ms(), UINT64_MAX);
+    for (int i = 0; i < f.n; i++) {
+        close(f.connections[i].ours);
+        close(f.connections[i].theirs);
+    }
+    return 0;
+}
+
+/* Returns the number of a new connection. */
+static int open_connection(struct hold *h)
+{
+    int fds[2];
+    assert_non_null(h);
+    assert_true(f.n < CONNECTIONS_MAX);
+    assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, fds), 0);
+    f.connections[f.n].ours = fds[0];
+    f.connections[f.n].theirs = fds[1];
+    f.n++;
+    assert_int_equal(hold_add_socket(h, fds[0]), 0);
+    return f.n - 1;
+}
+
+static bool is_open(int i)
+{
+    char byte;
+    bool has_ended = recv(f.connections[i].theirs, &byte, 1, MSG_DONTWAIT) == 0;
+    assert_int_equal(f.connections[i].is_watched, !has_ended);
+    return !has_ended;
+}
+
+static struct hold *begin(void)
+{
+    return hold_begin(&f.holds, ENDPOINT);
+}
+
+/* Runs a probe on a new connection, which must ask for a test. */
+static struct hold *begin_test(uint64_t elapsed_ms)
+{
+    struct hold *h = begin();
+    open_connection(h);
+    assert_true(hold_end(h, HOLD_RESPONDED, elapsed_ms));
+    return h;
+}
+
+/* Returns the number of the connection that is held after a successful test. */
+static int pass_test(void)
+{
+    struct hold *h = begin_test(0);
+    int second = open_connection(h);
+    assert_false(hold_end(h, HOLD_RESPONDED, 0));
+    return second;
+}
+
+static void second_connection_is_held_if_it_responds_beside_the_first(void **state)
+{
+    int held = pass_test();
+    assert_false(is_open(held - 1));
+    struct hold *h = begin();
+    assert_null(begin());
+    assert_false(hold_end(h, HOLD_RESPONDED, 0));
+    virtual_timers_advance(MINUTE_MS);
+    assert_true(is_open(held));
+}
+
+static void first_connection_is_released_if_the_second_waits(void **state)
+{
+    struct hold *h = begin_test(40);
+    virtual_timers_advance(100);
+    int second = open_connection(h);
+    virtual_timers_advance(49);
+    assert_true(is_open(second - 1));
+    virtual_timers_advance(1);
+    assert_false(is_open(second - 1));
+    assert_false(hold_end(h, HOLD_RESPONDED, 150));
+    assert_false(is_open(second));
+}
+
+static void replacement_needs_a_test_only_if_its_predecessor_has_gone(void **state)
+{
+    int held = pass_test();
+    struct hold *h = begin();
+    int replacement = open_connection(h);
+    assert_false(hold_end(h, HOLD_RESPONDED, 0));
+    virtual_timers_advance(1000);
+    assert_false(is_open(held));
+    assert_true(is_open(replacement));
+
+    h = begin();
+    held = open_connection(h);
+    virtual_timers_advance(99);
+    shutdown(f.connections[replacement].theirs, SHUT_WR);
+    assert_true(hold_end(h, HOLD_RESPONDED, 0));
+    virtual_timers_advance(99); /* The test gets the whole wait. */
+    assert_true(is_open(held));
+}
+
+static void failure_releases_all_connections(void **state)
+{
+    int held = pass_test();
+    struct hold *h = begin();
+    int replacement = open_connection(h);
+    assert_false(hold_end(h, HOLD_FAILED, 0));
+    assert_false(is_open(held));
+    assert_false(is_open(replacement));
+}
+
+static void connection_that_libcurl_closes_is_left_alone_and_proves_nothing(void **state)
+{
+    int held = pass_test();
+    struct hold *h = begin();
+    int replacement = open_connection(h);
+    holds_forget_socket(&f.holds, f.connections[replacement].ours);
+    assert_false(hold_end(h, HOLD_RESPONDED, 0));
+    assert_false(is_open(held));
+    hold_cancel(begin());
+    assert_true(is_open(replacement));
+}
+
+static void three_tests_are_allowed_in_a_row_and_then_one_a_minute(void **state)
+{
+    for (int i = 0; i < 3; i++)
+        hold_cancel(begin_test(0));
+    for (int i = 0; i < 3; i++) {
+        virtual_timers_advance(MINUTE_MS - 1);
+        assert_null(begin());
+        virtual_timers_advance(1);
+        hold_cancel(begin_test(0));
+    }
+}
+
+static void held_connection_is_used_but_not_replaced_while_no_test_is_allowed(void **state)
+{
+    hold_cancel(begin_test(0));
+    hold_cancel(begin_test(0));
+    int held = pass_test();
+    struct hold *h = begin();
+    int replacement = open_connection(h);
+    shutdown(f.connections[held].theirs, SHUT_WR);
+    assert_false(hold_end(h, HOLD_RESPONDED, 0));
+    assert_false(is_open(replacement));
+}
+
+static void long_test_counts_more_until_the_target_restarts(void **state)
+{
+    hold_cancel(begin_test(600));
+    assert_null(begin());
+    for (int i = 0; i < 6; i++) {
+        virtual_timers_advance(MINUTE_MS);
+        assert_null(begin());
+    }
+    virtual_timers_advance(30000);
+    struct hold *h = begin_test(0);
+    assert_false(hold_end(h, HOLD_REFUSED, 0));
+    assert_int_equal(virtual_timers_next_ms(), UINT64_MAX);
+    assert_non_null(begin());
+}
+
+static void slow_target_is_not_tested(void **state)
+{
+    for (int i = 0; i < 3; i++) {
+        struct hold *h = begin();
+        int connection = open_connection(h);
+        assert_false(hold_end(h, HOLD_RESPONDED, 601));
+        assert_false(is_open(connection));
+    }
+    assert_null(begin());
+}
+
+static void connection_is_released_two_minutes_after_the_last_probe(void **state)
+{
+    int held = pass_test();
+    struct hold *h = begin();
+    virtual_timers_advance(3 * MINUTE_MS); /* A running probe keeps it. */
+    assert_false(hold_end(h, HOLD_RESPONDED, 0));
+    assert_false(hold_end(begin(), HOLD_RESPONDED, 0));
+    virtual_timers_advance(2 * MINUTE_MS - 1);
+    assert_true(is_open(held));
+    virtual_timers_advance(1);
+    assert_false(is_open(held));
+}
+
+static void lack_of_memory_holds_nothing(void **state)
+{
+    heap_fail_at(0);
+    assert_null(begin());
+    struct hold *h = begin();
+    heap_fail_at(0);
+    assert_int_equal(hold_add_socket(h, 0), ERR_NOMEM);
+    open_connection(h);
+    struct holds other;
+    heap_fail_at(0);
+    assert_int_equal(holds_init(&other, &f.idle), ERR_NOMEM);
+    holds_fini(&other);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(second_connection_is_held_if_it_responds_beside_the_first),
+        TEST(first_connection_is_released_if_the_second_waits),
+        TEST(replacement_needs_a_test_only_if_its_predecessor_has_gone),
+        TEST(failure_releases_all_connections),
+        TEST(connection_that_libcurl_closes_is_left_alone_and_proves_nothing),
+        TEST(three_tests_are_allowed_in_a_row_and_then_one_a_minute),
+        TEST(held_connection_is_used_but_not_replaced_while_no_test_is_allowed),
+        TEST(long_test_counts_more_until_the_target_restarts),
+        TEST(slow_target_is_not_tested),
+        TEST(connection_is_released_two_minutes_after_the_last_probe),
+        TEST(lack_of_memory_holds_nothing),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
