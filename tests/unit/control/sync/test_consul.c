@@ -1,11 +1,14 @@
 /* Tests [consul] import with the real registry and core on virtual time. Consul and the other nodes are fakes. As in
  * the daemon, the event loop iterates only when something is due or has woken it. */
+#include "config.h" /* WITH_ETCD */
+
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include <cmocka.h>
+#include <jansson.h>
 
 #include "base/io/clock.h"
 #include "base/minmax.h"
@@ -58,7 +61,8 @@ static struct {
         const struct curl_slist *headers;
         const struct tls *trust;
         char url[128];
-        long status, timeout_ms;
+        const char *proxy;
+        long status, timeout_ms, connect_ms;
         bool is_running;
     } request;
 } f;
@@ -91,6 +95,10 @@ CURLcode __wrap_curl_easy_setopt(CURL *easy, CURLoption option, ...)
         f.request.headers = va_arg(args, const struct curl_slist *);
     else if (option == CURLOPT_TIMEOUT_MS)
         f.request.timeout_ms = va_arg(args, long);
+    else if (option == CURLOPT_CONNECTTIMEOUT_MS)
+        f.request.connect_ms = va_arg(args, long);
+    else if (option == CURLOPT_PROXY)
+        f.request.proxy = va_arg(args, const char *);
     else if (option == CURLOPT_HEADERFUNCTION)
         f.request.on_header = va_arg(args, curl_write_callback);
     else if (option == CURLOPT_WRITEFUNCTION)
@@ -489,6 +497,7 @@ static const char *info(const char *name)
 
 static const char *alert_reason(void)
 {
+    f.alert.reason = "no report";
     consul_module.on_event(f.module, MODULE_SELF_CHECK);
     return cstr_or_empty(f.alert.reason);
 }
@@ -515,6 +524,9 @@ static void query_blocks_on_the_index_of_the_latest_listing(void **state)
     start(IMPORT);
     assert_string_equal(f.request.url, QUERY "0");
     assert_int_equal(f.request.timeout_ms, 20000);
+    assert_int_equal(f.request.connect_ms, 3000);
+    assert_non_null(f.request.proxy);
+    assert_string_equal(f.request.proxy, ""); /* This overrides $http_proxy. */
     respond(200, "x-consul-index: 18446744073709551615\r\n", ONE);
     expect_request(100, QUERY "18446744073709551615");
     respond(200, "X-Consul-Index:\r\n", ONE);
@@ -531,6 +543,7 @@ static void reload_applies_the_url_and_the_token(void **state)
     assert_null(f.request.headers);
     assert_null(f.request.trust);
     list(ONE);
+    send_response(200, "", TWO); /* The reload discards it. */
     reload("[consul]\nimport = https://other/\ntoken_file = /token\n");
     assert_string_equal(f.request.url, "https://other/v1/internal/ui/nodes?wait=5s&index=0");
     assert_string_equal(f.request.headers->data, "X-Consul-Token: secret");
@@ -587,6 +600,36 @@ static void node_is_delimited_by_its_structure(void **state)
     expect_log("");
 }
 
+static void only_the_nodes_of_the_latest_complete_listing_count(void **state)
+{
+    static const char node[] = "{'Node':'n#','Address':'10.1.1.1','Services':[{'ID':'w','Service':'web'}]},";
+    start(IMPORT);
+    list_many("[", node, 20, "]");
+    assert_string_equal(info("instances"), "20");
+    list_many("[", node, 30, "");
+    list_many("[", node, 10, "]");
+    assert_string_equal(info("instances"), "10");
+    list_many("[", node, 5, "");
+    assert_string_equal(info("instances"), "10");
+}
+
+static void *no_memory(size_t size)
+{
+    return NULL;
+}
+
+static void node_that_cannot_be_parsed_for_lack_of_memory_fails_the_listing(void **state)
+{
+    json_malloc_t json_malloc;
+    json_free_t json_free;
+    start(IMPORT);
+    json_get_alloc_funcs(&json_malloc, &json_free);
+    json_set_alloc_funcs(no_memory, json_free);
+    list(ONE);
+    json_set_alloc_funcs(json_malloc, json_free);
+    assert_non_null(strstr(info("stalled"), "out of memory"));
+}
+
 static void listing_is_limited(void **state)
 {
     start(IMPORT);
@@ -628,6 +671,8 @@ static void fields_of_a_service_become_metadata(void **state)
     static const struct {
         const char *listing, *key, *value;
     } rows[] = {
+        {ONE, META_ID, "w1"},
+        {ONE, META_NODE, "app1"},
         {ONE, META_NODE_ADDRESS, "10.1.1.1"},
         {LIST(WEB(1, ",'Address':''"), ""), META_NODE_ADDRESS, "none"},
         {ONE, META_WARNING_WEIGHT, "none"},
@@ -719,6 +764,15 @@ static void startup_does_not_wait_if_the_instances_were_kept(void **state)
         assert_false(is_syncing());
         expect_log("");
     }
+}
+
+static void startup_is_left_to_an_import_from_etcd(void **state)
+{
+    if (!WITH_ETCD)
+        return;
+    f.store.is_durable = false;
+    start(IMPORT "[etcd]\nendpoints = 127.0.0.1:2379\nimport = skydns:/skydns\n");
+    assert_false(is_syncing());
 }
 
 /* ── registration ── */
@@ -825,12 +879,13 @@ static void removing_the_option_ends_the_import_and_its_alert(void **state)
 {
     start(IMPORT);
     register_ours("x", "10.0.0.1", NULL);
-    list(LIST(WEB(1, ",'Tags':['a']") "," WEB(2, ""), ""));
+    list(LIST(WEB(1, ",'Tags':['a']") "," WEB(2, "") "," WEB(3, ""), ""));
     respond(500, "", "");
     run(6000);
     reload("");
     assert_false(f.request.is_running);
     assert_null(imported(2));
+    assert_null(imported(3));
     assert_string_equal(borrowed_tags(), "");
     assert_string_equal(info("failing"), "0");
     assert_string_equal(alert_reason(), "");
@@ -865,6 +920,8 @@ static void healthy_instances_turn_silent_after_six_seconds(void **state)
         assert_int_equal(imported(n)->is_silent, n != 4);
         assert_int_equal(imported(n)->spec->n_checks, n == 1 ? 2 : 1);
     }
+    assert_string_equal(attribute_text(imported(1)->spec, ATTRIBUTE_SILENT), SILENT_PROBED);
+    assert_int_equal(imported(1)->spec->lease_ms, 4000);
     respond(403, "", "");
     assert_non_null(strstr(alert_reason(), "denies"));
     assert_true(f.alert.has_new_cause);
@@ -958,6 +1015,19 @@ static void first_live_node_that_reads_consul_writes(void **state)
     }
 }
 
+static void node_catches_up_when_it_becomes_the_writer_again(void **state)
+{
+    join("a");
+    start(IMPORT);
+    list(ONE);
+    f.peer.reads_consul = true;
+    list(TWO);
+    assert_null(imported(2));
+    f.peer.is_live = false;
+    list(TWO);
+    assert_non_null(imported(2));
+}
+
 static void outage_counts_only_if_no_node_reads_consul(void **state)
 {
     join("z");
@@ -1023,6 +1093,8 @@ int main(void)
         TEST(reload_applies_the_url_and_the_token),
         TEST(bad_response_is_explained_and_removes_nothing),
         TEST(node_is_delimited_by_its_structure),
+        TEST(only_the_nodes_of_the_latest_complete_listing_count),
+        TEST(node_that_cannot_be_parsed_for_lack_of_memory_fails_the_listing),
         TEST(listing_is_limited),
         TEST(state_is_that_of_the_first_worst_check),
         TEST(fields_of_a_service_become_metadata),
@@ -1030,6 +1102,7 @@ int main(void)
         TEST(memory_store_waits_until_all_instances_are_registered),
         TEST(startup_continues_after_a_failure_or_five_seconds),
         TEST(startup_does_not_wait_if_the_instances_were_kept),
+        TEST(startup_is_left_to_an_import_from_etcd),
         TEST(refused_write_is_retried_and_logged_once_an_hour),
         TEST(registry_is_brought_back_in_line_with_the_listing),
         TEST(twin_stays_until_ours_has_a_verdict),
@@ -1041,6 +1114,7 @@ int main(void)
         TEST(import_recovers_from_a_lack_of_memory),
         TEST(start_and_reload_report_a_lack_of_memory),
         TEST(first_live_node_that_reads_consul_writes),
+        TEST(node_catches_up_when_it_becomes_the_writer_again),
         TEST(outage_counts_only_if_no_node_reads_consul),
         TEST(instances_are_removed_once_no_node_has_the_option),
     };
