@@ -426,6 +426,16 @@ static void files_load_or_report_io_errors(void **state)
     assert_null(z);
 }
 
+static void records_outside_the_zone_are_skipped_and_counted(void **state)
+{
+    struct zone *z = zone_of("a A 10.0.0.1\nwww.example. A 10.0.0.2\nftp.example. A 10.0.0.3\n");
+    assert_non_null(find(z, "a.service.local", DNS_A));
+    assert_null(find(z, "www.example", DNS_A));
+    assert_int_equal(z->n_skipped, 2);
+    assert_non_null(strstr(z->first_skipped.text, "z:2: 'www.example.' is outside the zone"));
+    zone_free(z);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -440,6 +450,7 @@ int main(void)
         cmocka_unit_test(rrset_size_is_limited),
         cmocka_unit_test(large_zone_parses_quickly),
         cmocka_unit_test(files_load_or_report_io_errors),
+        cmocka_unit_test(records_outside_the_zone_are_skipped_and_counted),
     };
     return cmocka_run_group_tests_name("zone", tests, NULL, NULL);
 }

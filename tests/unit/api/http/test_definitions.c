@@ -138,6 +138,16 @@ static const struct {
     {PROBE("'HTTP':'http://h','Method':'GET fall=9'"), "!an HTTP method"},
     {PROBE("'TCP':':9','FailuresBeforeWarning':2"), "!must not exceed"},
     {CHECK("'TTL':'9s','DeregisterCriticalServiceAfter':'3s'"), "CHECK ttl 9s remove=1m mode=consul"},
+    {CHECK("'TTL':'9s','DeregisterCriticalServiceAfter':'0s'"), "CHECK ttl 9s"},
+    {CHECK("'TTL':'9s','DeregisterCriticalServiceAfter':'1176h'"), "CHECK ttl 9s remove=49d mode=consul"},
+    {CHECK("'TTL':'9s','DeregisterCriticalServiceAfter':'1177h'"), "CHECK ttl 9s"},
+    {PROBE("'HTTP':'http://h','OutputMaxSize':254"), "CHECK http://h interval=5s excerpt=254 mode=consul"},
+    {PROBE("'HTTP':'http://h','OutputMaxSize':255"), "CHECK http://h interval=5s mode=consul"},
+    {PROBE("'HTTP':'http://h','OutputMaxSize':4096"), "CHECK http://h interval=5s mode=consul"},
+    {PROBE("'HTTP':'http://h','Body':'x','Match':'y'"), "CHECK http://h interval=5s body=x match=y mode=consul"},
+    {PROBE("'TCP':':9','Body':'x','Match':'y'"), "CHECK tcp://:9 interval=5s mode=consul"},
+    {PROBE("'TCP':':9','TCPUseTLS':true,'Body':'x','Match':'y'"), "CHECK tls://:9 interval=5s mode=consul"},
+    {PROBE("'TCP':':9','GRPCUseTLS':true"), "CHECK tcp://:9 interval=5s mode=consul"},
     {PROBE("'Args':['id']"), "!Check.Args: Scripts are disabled"},
 };
 

@@ -24,6 +24,7 @@ static void on_done(void *arg, uint64_t probe, const struct probe_result *result
     r->status = result->status;
     r->kind = result->kind;
     r->timeout = result->timeout;
+    r->response_ms = result->response_ms;
     r->round_trip_ms = result->round_trip_ms;
     bool has_detail = result->detail != NULL && result->detail[0] != '\0';
     snprintf(r->output, sizeof(r->output), "%s%s%s", result->summary, has_detail ? ": " : "",

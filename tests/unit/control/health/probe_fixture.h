@@ -19,7 +19,7 @@ struct probe_fixture {
         enum check_status status;
         enum failure_kind kind;
         enum timeout_phase timeout;
-        uint32_t round_trip_ms;
+        uint32_t response_ms, round_trip_ms;
         char output[CHECK_OUTPUT_MAX]; /* The summary and the detail. */
     } results[FIXTURE_RESULTS_MAX];
     /* The target instance and the checks that probe jobs point to. There is one target at a time. */

@@ -11,6 +11,7 @@
 #include <unistd.h>
 #include <cmocka.h>
 
+#include "base/io/clock.h"
 #include "tests/lib/fakes/grpc_target.h"
 #include "tests/unit/control/health/probe_fixture.h"
 
@@ -134,12 +135,27 @@ static void prober_free_cancels_probes(void **state)
     assert_int_equal(f->probes.n, 0);
 }
 
+static void handshake_and_response_are_timed_separately(void **state)
+{
+    struct fixture *f = *state;
+    uint64_t start_ms = clock_mono_ms();
+    const struct fixture_result *r = fixture_probe(&f->probes, spec);
+    uint64_t elapsed_ms = clock_mono_ms() - start_ms;
+    assert_in_range(r->round_trip_ms, 1, elapsed_ms + 1);
+    assert_in_range(r->response_ms, 0, elapsed_ms + 1 - r->round_trip_ms);
+}
+
 int main(void)
 {
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
     const struct CMUnitTest tests[] = {
-        TEST(unresponsive_server_times_out), TEST(empty_response_is_critical),    TEST(http1_server_is_detected),
-        TEST(immediate_goaway_is_critical),  TEST(fd_exhaustion_gives_no_result), TEST(prober_free_cancels_probes),
+        TEST(unresponsive_server_times_out),
+        TEST(empty_response_is_critical),
+        TEST(http1_server_is_detected),
+        TEST(immediate_goaway_is_critical),
+        TEST(fd_exhaustion_gives_no_result),
+        TEST(prober_free_cancels_probes),
+        TEST(handshake_and_response_are_timed_separately),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

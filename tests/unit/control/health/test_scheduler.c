@@ -924,6 +924,116 @@ static void only_a_token_above_the_average_is_large(void **state)
     assert_true(due()->has_large_token);
 }
 
+/* ── adaptive timeouts ── */
+
+struct timeouts {
+    uint32_t total_ms, connect_ms;
+    uint64_t wait_ms; /* From the end of the previous probe. */
+};
+
+/* Waits for the next probe, and ends it after `duration_ms` with `result`. */
+static struct timeouts run_probe(struct probe_result result, uint32_t duration_ms)
+{
+    uint64_t begin_ms = f.now_ms;
+    const struct probe_job *job;
+    while ((job = due()) == NULL)
+        assert_true(++f.now_ms - begin_ms < 20000);
+    const struct timeouts t = {job->check_spec->timeout_ms, job->connect_timeout_ms, f.now_ms - begin_ms};
+    struct event ev;
+    f.now_ms += duration_ms;
+    if (health_done(f.health, job->probe, &result, f.now_ms, &ev))
+        feed(&ev);
+    return t;
+}
+
+static void expect_timeouts(struct timeouts t, uint32_t total_ms, uint32_t connect_ms)
+{
+    assert_int_equal(t.total_ms, total_ms);
+    assert_int_equal(t.connect_ms, connect_ms);
+}
+
+static void timeout_is_short_only_while_the_target_is_known_to_be_quick(void **state)
+{
+    const struct probe_result passing = sample_result(CHECK_PASSING, "fine");
+    start(10);
+    put("a", "http://");
+    expect_timeouts(run_probe(passing, 1), CHECK_DEFAULT_TIMEOUT_MS, CHECK_SHORT_TIMEOUT_MS);
+    expect_timeouts(run_probe(passing, 1500), CHECK_SHORT_TIMEOUT_MS, 0);
+    expect_timeouts(run_probe(passing, 1), CHECK_DEFAULT_TIMEOUT_MS, CHECK_SHORT_TIMEOUT_MS);
+    expect_timeouts(run_probe(passing, 1), CHECK_SHORT_TIMEOUT_MS, 0);
+}
+
+static void critical_target_gets_the_full_timeout(void **state)
+{
+    start(10);
+    put("a", "http://");
+    run_probe(sample_result(CHECK_PASSING, "fine"), 1);
+    const struct instance *i = registry_find(f.registry, "web", "a");
+    for (int n = 0; instance_is_healthy(i); n++) {
+        assert_in_range(n, 0, 100);
+        run_probe(sample_result(CHECK_CRITICAL, "HTTP 503"), 1);
+    }
+    expect_timeouts(run_probe(sample_result(CHECK_PASSING, "fine"), 1), CHECK_DEFAULT_TIMEOUT_MS,
+                    CHECK_SHORT_TIMEOUT_MS);
+}
+
+static void explicit_timing_does_not_adapt(void **state)
+{
+    struct probe_result limited = sample_result(CHECK_PASSING, "HTTP 429");
+    limited.is_rate_limited = true;
+    start(10);
+    put("a", "http:// interval=5s timeout=4s");
+    expect_timeouts(run_probe(limited, 1), 4000, 0);
+    struct timeouts t = run_probe(sample_result(CHECK_CRITICAL, "timeout"), 1);
+    expect_timeouts(t, 4000, 0);
+    assert_in_range(t.wait_ms, 4400, 5600);
+    t = run_probe(limited, 1);
+    expect_timeouts(t, 4000, 0);
+    assert_in_range(t.wait_ms, 4400, 5600);
+}
+
+static void probe_without_a_result_is_counted_and_not_repeated_at_once(void **state)
+{
+    start(10);
+    put("a", "http://");
+    run_probe(sample_result(CHECK_PASSING, "fine"), 1);
+    run_probe(sample_result(CHECK_NONE, "too many open files"), 1);
+    assert_in_range(run_probe(sample_result(CHECK_PASSING, "fine"), 1).wait_ms, 1300, 1700);
+    struct health_counts n;
+    health_counts(f.health, &n);
+    assert_int_equal(n.results[CHECK_PASSING], 2);
+    assert_int_equal(n.failed, 1);
+}
+
+/* Returns how many of ten closed connections, each just after a regular probe, cause a probe. */
+static unsigned count_early_probes(uint32_t response_ms)
+{
+    struct probe_result result = sample_result(CHECK_PASSING, "fine");
+    result.response_ms = response_ms;
+    put("a", "http://");
+    const struct probe_job *job = due();
+    uint64_t endpoint = job->endpoint;
+    finish(job->probe, CHECK_PASSING);
+    for (int n = 0; n < 4; n++)
+        run_probe(result, 0);
+    unsigned n_early = 0;
+    for (int n = 0; n < 10; n++) {
+        run_probe(result, 0);
+        health_connection_closed(f.health, endpoint, f.now_ms);
+        n_early += run_probe(result, 0).wait_ms < 100;
+    }
+    drop("a");
+    return n_early;
+}
+
+static void costly_target_gets_fewer_early_probes(void **state)
+{
+    start(10);
+    assert_int_equal(count_early_probes(1), 10);
+    assert_int_equal(count_early_probes(75), 10);
+    assert_in_range(count_early_probes(100), 3, 7);
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -967,6 +1077,11 @@ int main(void)
         TEST(only_the_largest_tokens_slow_down),
         TEST(early_probes_do_not_depend_on_other_tokens),
         TEST(only_a_token_above_the_average_is_large),
+        TEST(timeout_is_short_only_while_the_target_is_known_to_be_quick),
+        TEST(critical_target_gets_the_full_timeout),
+        TEST(explicit_timing_does_not_adapt),
+        TEST(probe_without_a_result_is_counted_and_not_repeated_at_once),
+        TEST(costly_target_gets_fewer_early_probes),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

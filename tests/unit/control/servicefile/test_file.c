@@ -317,6 +317,8 @@ static void invalid_structure_is_rejected(void **state)
             "beginning and ending with a letter or digit");
     rejects("{\"services\": {\"a\": {}}}",
             "web.json:1: services.a: expected a list of instances, such as [\"10.0.0.5:8080\"]");
+    rejects("{\"services\": {\"a\": [\":80\"]}}",
+            "web.json:1: services.a[0]: invalid instance \":80\": expected ADDRESS:PORT or [IPv6]:PORT");
     rejects("{\"services\": {\"a\": [5]}}", "web.json:1: services.a[0]: expected \"ADDRESS:PORT\" or an object");
     rejects("{\"services\": {\"a\": [\"2001:db8::1:80\"]}}",
             "web.json:1: services.a[0]: invalid instance \"2001:db8::1:80\": expected ADDRESS:PORT or [IPv6]:PORT");

@@ -504,6 +504,75 @@ static void test_large_page_is_read_in_smaller_ones(void **state)
     assert_changes("etcd: too large, etcd: well, +web/a=10.0.0.1");
 }
 
+/* Returns the IDs of the instances of `service` at an address and a port as a sorted string of letters. */
+static const char *ids_at(const char *service, const char *address, const char *port)
+{
+    static char ids[27];
+    bool is_found[26] = {false};
+    struct instance_spec *spec;
+    assert_int_equal(
+        spec_new(&(struct spec_input){.address = address, .port = port}, &spec_default_limits, &spec, NULL), 0);
+    const struct import_instance *i = NULL;
+    while ((i = import_each_at(fixture.import, service, spec, i)) != NULL) {
+        assert_false(is_found[i->spec->id[0] - 'a']);
+        is_found[i->spec->id[0] - 'a'] = true;
+    }
+    for (i = import_each(fixture.import, NULL); i != NULL; i = import_each(fixture.import, i))
+        if (label_equal(i->service, service))
+            assert_int_equal(import_is_same_endpoint(i->spec, spec), is_found[i->spec->id[0] - 'a']);
+    spec_unref(spec);
+    size_t n = 0;
+    for (int k = 0; k < 26; k++)
+        if (is_found[k])
+            ids[n++] = (char)('a' + k);
+    ids[n] = '\0';
+    return ids;
+}
+
+static void test_instances_are_found_by_endpoint(void **state)
+{
+    put("/svc/web/a", "10.0.0.1:80");
+    put("/svc/web/b", "10.0.0.1:80");
+    put("/svc/web/c", "10.0.0.1:80");
+    put("/svc/web/d", "10.0.0.1:81");
+    put("/svc/web/e", "Web.example:80");
+    put("/svc/db/f", "10.0.0.1:80");
+    start("plain", "/svc");
+    assert_string_equal(ids_at("WEB", "10.0.0.1", "80"), "abc");
+    assert_string_equal(ids_at("web", "web.EXAMPLE", "80"), "e");
+    assert_string_equal(ids_at("web", "10.0.0.2", "80"), "");
+    put("/svc/web/a", NULL);
+    put("/svc/web/b", "10.0.0.1:81");
+    assert_string_equal(ids_at("web", "10.0.0.1", "80"), "c");
+    assert_string_equal(ids_at("web", "10.0.0.1", "81"), "bd");
+    put("/svc/web/b", "10.0.0.1:81\n");
+    put("/svc/web/b", NULL);
+    assert_string_equal(ids_at("web", "10.0.0.1", "80"), "c");
+    assert_string_equal(ids_at("web", "10.0.0.1", "81"), "d");
+}
+
+static void test_long_key_is_reported_and_skipped(void **state)
+{
+    char key[IMPORT_KEY_MAX + 2] = "/svc/web/";
+    memset(key + strlen(key), 'x', IMPORT_KEY_MAX + 1 - strlen(key));
+    start("plain", "/svc");
+    put(key, "10.0.0.1:80");
+    assert_non_null(strstr(fixture.trace, "xxx: the key is too long"));
+    assert_null(import_each(fixture.import, NULL));
+}
+
+static void test_excess_metadata_is_left_out(void **state)
+{
+    char value[512] = "{\"Addr\":\"10.0.0.5:80\",\"Metadata\":{\"k0\":1";
+    for (int k = 1; k < 34; k++)
+        sprintf(value + strlen(value), ",\"k%d\":1", k);
+    strcat(value, "}}");
+    start("endpoints", "/svc");
+    put("/svc/web/a", value);
+    assert_changes("+web/a=10.0.0.5");
+    assert_int_equal(import_each(fixture.import, NULL)->spec->n_meta, 32);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -523,6 +592,9 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_large_range_is_paginated, setup, teardown),
         cmocka_unit_test_setup_teardown(test_large_watch_response_triggers_resync, setup, teardown),
         cmocka_unit_test_setup_teardown(test_large_page_is_read_in_smaller_ones, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_instances_are_found_by_endpoint, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_long_key_is_reported_and_skipped, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_excess_metadata_is_left_out, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

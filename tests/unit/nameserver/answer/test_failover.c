@@ -238,6 +238,21 @@ static void cname_fails_over_only_from_a_domain_of_equal_length(void **state)
     assert_int_equal(route_of("WWW.Similar.Local", DNS_A, false), DC2);
 }
 
+static void tag_of_a_virtual_name_fails_over_while_no_instance_has_it(void **state)
+{
+    static struct config_virtual blue = {
+        .at = {.address = {198, 18, 0, 4}, .port = 80}, .service = "web", .tag = "blue", .name = "virtual.blue.web"};
+    static const struct config_service web = {.name = "web", .virtuals = &blue, .n_virtuals = 1};
+    setup(&(struct dns_fixture_options){.failover = DC3, .services = &web, .n_services = 1});
+    assert_int_equal(route_of("blue.web.service.local", DNS_A, false), DC2);
+    assert_int_equal(route_of("blue.web.service.local", DNS_A, true), 0);
+    assert_int_equal(test_header_parse(s.packet).flags & DNS_RCODE_MASK, DNS_NOERROR);
+    assert_int_equal(test_header_parse(s.packet).ns, 1);
+    dns_fixture_add(&s, "web", &(struct test_instance){.id = "a", .address = "10.0.0.1", .tags = {"blue"}});
+    assert_int_equal(dns_fixture_flush(&s), 0);
+    assert_int_equal(route_of("blue.web.service.local", DNS_A, false), 0);
+}
+
 #define TEST(name) cmocka_unit_test_teardown(name, teardown)
 
 int main(void)
@@ -253,6 +268,7 @@ int main(void)
         TEST(cname_fails_over_only_from_a_domain_of_equal_length),
         TEST(local_regions_precede_failover),
         TEST(remote_cluster_subdomain_is_forwarded),
+        TEST(tag_of_a_virtual_name_fails_over_while_no_instance_has_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

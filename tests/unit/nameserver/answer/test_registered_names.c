@@ -675,6 +675,17 @@ static void only_reverse_names_out_of_zone_go_to_the_forwarder(void **state)
     }
 }
 
+static void named_port_hides_the_tag_with_its_name_while_it_exists(void **state)
+{
+    add(&(struct test_instance){.id = "tagged", .address = "10.0.0.1", .tags = {"_dns._udp", "_dns._tcp"}});
+    add(&(struct test_instance){.id = "ported", .address = "10.0.0.2", .ports = {{"dns", "53/udp"}}});
+    assert_non_null(strstr(exchange_text(&f, "_dns._udp.web.t", DNS_SRV), "ported.web.t"));
+    assert_non_null(strstr(exchange_text(&f, "_dns._tcp.web.t", DNS_SRV), "tagged.web.t"));
+    dns_fixture_remove(&f, "web", "ported");
+    flush();
+    assert_non_null(strstr(exchange_text(&f, "_dns._udp.web.t", DNS_SRV), "tagged.web.t"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -710,6 +721,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(light_instances_complete_a_subset, setup, teardown),
         cmocka_unit_test_setup_teardown(each_target_keeps_its_address_in_every_rotation, setup, teardown),
         cmocka_unit_test_setup_teardown(only_reverse_names_out_of_zone_go_to_the_forwarder, setup, teardown),
+        cmocka_unit_test_setup_teardown(named_port_hides_the_tag_with_its_name_while_it_exists, setup, teardown),
     };
     return cmocka_run_group_tests_name("registered names", tests, NULL, NULL);
 }

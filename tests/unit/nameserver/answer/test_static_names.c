@@ -464,6 +464,34 @@ static void negative_soa_is_compressed_only_within_the_zone(void **state)
     assert_memory_equal(f.packet + DNS_HEADER_LEN + 5 + 4 + RR_FIXED, "\7Primary\300\16\5admin", 16);
 }
 
+static void ds_query_for_the_apex_goes_to_the_parent(void **state)
+{
+    serve("www A 10.0.0.1\nr CNAME t.\n");
+    assert_string_equal(with_recursion("t", DNS_DS, false), "forward partial ra\n");
+    assert_string_equal(resolve("t", DNS_DS), NODATA);
+    assert_null(strstr(with_recursion("t", DNS_TXT, false), "forward"));
+    assert_null(strstr(with_recursion("www.t", DNS_DS, false), "forward"));
+    assert_null(strstr(with_recursion("r.t", DNS_DS, false), "forward"));
+}
+
+static void domain_below_a_private_top_level_domain_has_no_parent(void **state)
+{
+    static const struct {
+        const char *domain;
+        bool has_parent;
+    } cases[] = {
+        {"service.local", false}, {"a.b.internal", false}, {"consul", false},
+        {"local.example", true},  {"a.locale", true},
+    };
+    serve("");
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        assert_int_equal(dns_fixture_configure(&f, &(struct dns_fixture_options){.domains = {cases[i].domain}}), 0);
+        assert_int_equal(dns_fixture_flush(&f), 0);
+        bool is_forwarded = strstr(with_recursion(cases[i].domain, DNS_DS, false), "forward") != NULL;
+        assert_int_equal(is_forwarded, cases[i].has_parent);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -496,6 +524,8 @@ int main(void)
         cmocka_unit_test_teardown(unreachable_name_is_repeated_in_full, teardown),
         cmocka_unit_test_teardown(number_of_compression_targets_is_bounded, teardown),
         cmocka_unit_test_teardown(negative_soa_is_compressed_only_within_the_zone, teardown),
+        cmocka_unit_test_teardown(ds_query_for_the_apex_goes_to_the_parent, teardown),
+        cmocka_unit_test_teardown(domain_below_a_private_top_level_domain_has_no_parent, teardown),
     };
     return cmocka_run_group_tests_name("static names", tests, NULL, NULL);
 }

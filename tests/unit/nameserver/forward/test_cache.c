@@ -326,6 +326,34 @@ static void only_reverse_names_leave_a_dead_live_route(void **state)
     }
 }
 
+static void live_entry_serves_clients_with_and_without_ad(void **state)
+{
+    setup_live("sd");
+    upstreams_script(&u, 'b', "web.sd A", "NOERROR opt | web.sd A 10.0.0.1");
+    upstreams_route(&u, "web.sd", "b")->is_live = true;
+    upstreams_configure(&u);
+    upstreams_resolve(&u, "web.sd A ad opt", 100);
+    assert_int_equal(upstreams_counter(&u, stale), 0);
+    set_live_upstreams_dead(true);
+    upstreams_resolve(&u, "web.sd A", 700);
+    upstreams_expect_response(&u, "NOERROR rd ra | web.sd 1 A 10.0.0.1");
+    uint64_t n_stale = upstreams_counter(&u, stale);
+    assert_true(upstreams_resolve(&u, "web.sd A", 0));
+    assert_int_equal(upstreams_counter(&u, stale), n_stale + 1);
+}
+
+static void large_live_entry_is_truncated_in_an_outage(void **state)
+{
+    setup_live("sd");
+    for (size_t i = 1; i <= 3; i++)
+        u.servers[i].n_records = 40;
+    upstreams_resolve(&u, "web.sd A opt", 100);
+    set_live_upstreams_dead(true);
+    upstreams_resolve(&u, "web.sd A opt", 700);
+    assert_true(upstreams_resolve(&u, "web.sd A", 0));
+    upstreams_expect_response(&u, "NOERROR tc rd ra");
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -345,6 +373,8 @@ int main(void)
         TEST(only_reverse_names_leave_a_dead_live_route),
         TEST(oversized_cached_response_is_truncated),
         TEST(changed_options_flush_the_cache),
+        TEST(live_entry_serves_clients_with_and_without_ad),
+        TEST(large_live_entry_is_truncated_in_an_outage),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

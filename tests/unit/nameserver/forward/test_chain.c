@@ -190,6 +190,14 @@ static void validating_client_receives_a_signed_denial_unchanged(void **state)
     expect_relayed("lan MX", "NXDOMAIN | | . SOA, l NSEC m", "NOERROR rd ra | | . SOA, l NSEC m");
 }
 
+static void upstream_cannot_supply_records_of_a_live_domain(void **state)
+{
+    setup();
+    upstreams_route(&u, "sd", "b")->is_live = true;
+    expect_relayed("x MX", "NOERROR | x MX 1 m.sd | | m.sd A 6.6.6.6, m.corp A 10.0.0.1",
+                   "NOERROR rd ra | x MX 1 m.sd | | m.corp A 10.0.0.1");
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -205,6 +213,7 @@ int main(void)
         TEST(relayed_ttls_are_limited),
         TEST(ancestor_of_a_local_domain_is_never_denied),
         TEST(validating_client_receives_a_signed_denial_unchanged),
+        TEST(upstream_cannot_supply_records_of_a_live_domain),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

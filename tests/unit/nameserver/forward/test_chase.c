@@ -579,6 +579,101 @@ static void only_a_valid_subnet_of_this_client_reaches_local_data(void **state)
     upstreams_expect(&u, "0 own web.lan A opt subnet\n0 own web.lan A opt\n");
 }
 
+/* ── the DS records of a local domain ── */
+
+#define APEX_DS    "sd.example DS 1 13 2 aabb"
+#define APEX_NSEC  "sd.example NSEC z.example"
+#define APEX_RRSIG "sd.example RRSIG NSEC 8 1 60 1 1 1 example AAAA"
+#define OWN_DENIAL "NOERROR aa rd ra | | sd.example SOA"
+
+static void setup_child_zone(void)
+{
+    upstreams_init(&u, 1, 64);
+    u.may_recurse = true;
+    u.local_domain = "sd.example";
+    upstreams_script(&u, LOCAL, "sd.example DS", "NOERROR aa | | sd.example SOA");
+}
+
+/* Returns the response to the DS query for the apex, if the upstream sends `from_parent`. */
+static const char *resolve_ds(const char *from_parent)
+{
+    upstreams_script(&u, 'a', "sd.example DS", from_parent);
+    resolve_partial("sd.example DS", 100);
+    return upstreams_response_text(&u);
+}
+
+static void parent_supplies_the_ds_records_or_proves_their_absence(void **state)
+{
+    setup_child_zone();
+    assert_non_null(strstr(resolve_ds("NOERROR | " APEX_DS), "| sd.example DS"));
+    const char *text = resolve_ds("NOERROR | | example SOA, " APEX_NSEC ", " APEX_RRSIG);
+    assert_non_null(strstr(text, "| | example SOA, sd.example NSEC"));
+    assert_non_null(strstr(text, "sd.example RRSIG"));
+}
+
+static void parent_supplies_no_other_local_records(void **state)
+{
+    setup_child_zone();
+    const char *text = resolve_ds("NOERROR | | example SOA, sd.example NS evil, web.sd.example NSEC z.example");
+    assert_string_equal(text, "NOERROR rd ra | | example SOA");
+    upstreams_script(&u, 'a', "x.example DS", "NOERROR | | example SOA, " APEX_NSEC);
+    upstreams_resolve(&u, "x.example DS", 100);
+    upstreams_expect_response(&u, "NOERROR rd ra | | example SOA");
+}
+
+static void parent_cannot_deny_the_domain(void **state)
+{
+    setup_child_zone();
+    assert_string_equal(resolve_ds("NXDOMAIN | | example SOA"), OWN_DENIAL);
+    assert_string_equal(resolve_ds("NOERROR"), OWN_DENIAL);
+    assert_string_equal(resolve_ds("REFUSED"), OWN_DENIAL);
+}
+
+static void nodata_for_a_reverse_name_is_not_final_like_that_of_a_parent(void **state)
+{
+    setup_reverse();
+    upstreams_script(&u, 'a', REVERSE " PTR", "NOERROR | | 10.in-addr.arpa SOA");
+    resolve_partial(REVERSE " PTR", 100);
+    upstreams_expect_response(&u, "NOERROR aa rd ra | " REVERSE " PTR a.web.lan");
+}
+
+static void parent_is_asked_only_for_ds_at_the_apex(void **state)
+{
+    setup_child_zone();
+    upstreams_script(&u, LOCAL, "web.sd.example DS", "NOERROR aa | | sd.example SOA");
+    upstreams_script(&u, LOCAL, "sd.example TXT", "NOERROR aa | | sd.example SOA");
+    resolve_partial("web.sd.example DS", 100);
+    upstreams_expect_response(&u, OWN_DENIAL);
+    resolve_partial("sd.example TXT", 100);
+    upstreams_expect_response(&u, OWN_DENIAL);
+    assert_int_equal(u.n_queries, 0);
+}
+
+static void parent_has_half_of_the_timeout(void **state)
+{
+    setup_child_zone();
+    u.servers[0].is_unresponsive = true;
+    set_client("\300\0\2\1", 4);
+    resolve_partial("sd.example DS", 1900);
+    upstreams_expect_response(&u, "none");
+    upstreams_run(&u, 200);
+    upstreams_expect_response(&u, OWN_DENIAL);
+}
+
+static void parent_that_sends_the_ds_query_back_does_not_wait_for_itself(void **state)
+{
+    setup_child_zone();
+    u.servers[0].is_unresponsive = true;
+    set_client("\12\0\0\1", 4);
+    resolve_partial("sd.example DS", 0);
+    resolve_partial("sd.example DS", 400);
+    assert_int_equal(u.n_responses, 0);
+    set_client("\300\0\2\1", 4);
+    resolve_partial("sd.example DS", 400);
+    assert_int_equal(u.n_responses, 1);
+    upstreams_expect_response(&u, OWN_DENIAL);
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -623,6 +718,13 @@ int main(void)
         TEST(upstream_that_forwards_a_reverse_query_back_does_not_deadlock),
         TEST(served_reverse_zone_has_no_fallback),
         TEST(only_a_valid_subnet_of_this_client_reaches_local_data),
+        TEST(parent_supplies_the_ds_records_or_proves_their_absence),
+        TEST(parent_supplies_no_other_local_records),
+        TEST(parent_cannot_deny_the_domain),
+        TEST(nodata_for_a_reverse_name_is_not_final_like_that_of_a_parent),
+        TEST(parent_is_asked_only_for_ds_at_the_apex),
+        TEST(parent_has_half_of_the_timeout),
+        TEST(parent_that_sends_the_ds_query_back_does_not_wait_for_itself),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

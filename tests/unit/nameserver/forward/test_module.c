@@ -686,6 +686,27 @@ static void nothing_fails_without_default_upstreams(void **state)
     expect_log("");
 }
 
+#define LIVE_SECTION "[forward sd]\nlive = yes\nupstreams = 192.0.2.2, 192.0.2.5, /other, dns.example\n"
+
+static void addresses_of_a_live_section_are_spares_for_the_default_route(void **state)
+{
+    configure("[forward corp]\nupstreams = 192.0.2.4\n" LIVE_SECTION);
+    const struct forward_table *table = &t.module.options.table;
+    assert_false(table->routes[1].is_live);
+    assert_true(table->routes[2].is_live);
+    expect_routes(". ordered 1 2 5; corp. 4; sd. 2 5 3");
+    configure("");
+    expect_routes(". ordered 1 2");
+}
+
+/* A spare may forward to this server, so it must not precede the host's own upstreams. */
+static void spare_in_the_system_file_comes_last(void **state)
+{
+    strcpy(file("/etc/resolv.conf"), "21");
+    configure(LIVE_SECTION);
+    expect_routes(". ordered 1 2 5; sd. 2 5 3");
+}
+
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -717,6 +738,8 @@ int main(void)
                                         teardown_workers),
         cmocka_unit_test_setup_teardown(loop_is_saved_as_a_switch, setup_workers, teardown_workers),
         TEST(nothing_fails_without_default_upstreams),
+        TEST(addresses_of_a_live_section_are_spares_for_the_default_route),
+        TEST(spare_in_the_system_file_comes_last),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

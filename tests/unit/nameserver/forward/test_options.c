@@ -120,7 +120,8 @@ static void expect_upstream(const char *upstream, bool is_valid)
 
 static void upstream_needs_a_port_and_a_limited_length(void **state)
 {
-    static const char *const invalid[] = {"yes", "dns.example:0", "dns.example:x", "192.0.2.1:0", "unix:/run/dns"};
+    static const char *const invalid[] = {"yes",         "dns.example:0", "dns.example:x",
+                                          "192.0.2.1:0", "unix:/run/dns", "[dns.example]:53"};
     for (size_t i = 0; i < sizeof(invalid) / sizeof(invalid[0]); i++)
         expect_upstream(invalid[i], false);
     char path[129] = "/";

@@ -7,6 +7,7 @@
 #include <cmocka.h>
 
 #include "dns/wire.h"
+#include "model/registry/quota/quota.h"
 #include "nameserver/publish/resolve.h"
 #include "nameserver/hostnames/instances.h"
 #include "tests/lib/c/dns_fixture.h"
@@ -333,6 +334,218 @@ static void failed_allocation_is_retried(void **state)
     }
 }
 
+static void constructor_frees_everything_after_a_failed_allocation(void **state)
+{
+    start(NULL, plain);
+    for (unsigned n = 0, has_failed = 1; has_failed; n++) {
+        struct host_instances *other = NULL;
+        long live = heap_live();
+        heap_fail_at(n);
+        int rc = host_instances_new(cache, f.publisher, f.registry, 1, &other);
+        has_failed = heap_reset();
+        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
+        host_instances_free(other);
+        assert_int_equal(heap_live(), live);
+    }
+}
+
+static void instance_that_could_not_be_tracked_is_found_by_a_resync(void **state)
+{
+    start(NULL, plain);
+    add("db", "one", "10.0.0.1");
+    f.change = NULL;
+    for (unsigned n = 0, has_failed = 1; has_failed; n++) {
+        char name[16], author[32];
+        snprintf(name, sizeof(name), "app%u", n);
+        snprintf(author, sizeof(author), "remote:%s", name);
+        dns_fixture_add(&f, name, &(struct test_instance){.id = "a", .address = "db.t", .author = author});
+        heap_fail_at(n);
+        int rc = host_instances_resync(hosts, f.registry);
+        has_failed = heap_reset();
+        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
+        assert_int_equal(host_instances_resync(hosts, f.registry), 0);
+        settle();
+        assert_string_equal(describe(name, "a"), "10.0.0.1");
+    }
+}
+
+static void reload_and_undelivered_addresses_count_as_work(void **state)
+{
+    start("www A 192.0.2.1\n", plain);
+    assert_string_equal(resolve("www.t"), "192.0.2.1");
+    const struct dns_fixture_options changed = {.domains = {"t"}, .zones = {"www A 192.0.2.2\n"}};
+    assert_int_equal(dns_fixture_configure(&f, &changed), 0);
+    assert_true(host_instances_has_work(hosts));
+    assert_int_equal(dns_fixture_flush(&f), 0);
+    assert_int_equal(host_instances_resolve(hosts, f.now_ms), 0);
+    settle();
+    assert_string_equal(describe("app", "a"), "192.0.2.2");
+}
+
+/* ── storage quotas ── */
+
+static uint64_t storage_quota; /* Of every token. */
+
+static bool find_quota(void *arg, const char *token, struct quota *out)
+{
+    *out = (struct quota){.storage_bytes = storage_quota, .bytes_per_s = QUOTA_MAX};
+    return true;
+}
+
+static void start_with_quotas(void)
+{
+    start(NULL, plain);
+    storage_quota = QUOTA_MAX;
+    registry_set_quotas(f.registry, find_quota, NULL);
+}
+
+/* Returns the smallest quota that the token does not exceed. */
+static uint64_t used_bytes(const char *token)
+{
+    uint64_t low = 1;
+    uint64_t high = QUOTA_MAX;
+    while (low < high) {
+        storage_quota = (low + high) / 2;
+        if (quota_is_exceeded(f.registry, token))
+            low = storage_quota + 1;
+        else
+            high = storage_quota;
+    }
+    storage_quota = QUOTA_MAX;
+    return low;
+}
+
+/* Registers the alias SERVICE/a with a token, and returns what resolving it adds to the token's usage. */
+static uint64_t add_alias(const char *token, const char *service, const char *host)
+{
+    char author[32];
+    snprintf(author, sizeof(author), "remote:%s", token);
+    dns_fixture_add(&f, service, &(struct test_instance){.id = "a", .address = host, .author = author});
+    uint64_t quota = storage_quota;
+    uint64_t before = used_bytes(token);
+    storage_quota = quota;
+    settle();
+    uint64_t after = used_bytes(token);
+    storage_quota = quota;
+    return after - before;
+}
+
+/* Registers `n` instances, whose addresses have a number from 1 to `n` between `before` and `after`. */
+static void add_numbered(const char *service, unsigned n, const char *before, const char *after)
+{
+    for (unsigned k = 1; k <= n; k++) {
+        char id[16], address[64];
+        snprintf(id, sizeof(id), "i%u", k);
+        snprintf(address, sizeof(address), "%s%u%s", before, k, after);
+        add(service, id, address);
+    }
+}
+
+static const char *limit_of(const char *service)
+{
+    return host_instances_limit(hosts, registry_find(f.registry, service, "a"));
+}
+
+static void addresses_are_charged_once_to_each_token(void **state)
+{
+    enum { N = 200, SIZE = N * 16, PREPAID = 640 };
+    start_with_quotas();
+    add_numbered("db", N, "fd00::", "");
+    add_many("large", 4 * N, NULL);
+    add("small", "one", "10.0.0.1");
+    assert_int_equal(add_alias("red", "cheap", "small.t"), 0);
+    uint64_t before = used_bytes("red");
+
+    uint64_t charge = add_alias("red", "first", "db.t");
+    assert_in_range(charge, SIZE - PREPAID + 1, SIZE);
+    assert_int_equal(add_alias("red", "second", "DB.t"), 0);
+    assert_int_equal(add_alias("blue", "third", "db.t"), charge);
+    assert_int_equal(add_alias("blue", "fourth", "large.t"), charge);
+
+    dns_fixture_remove(&f, "first", "a");
+    dns_fixture_remove(&f, "second", "a");
+    assert_int_equal(used_bytes("red"), before);
+}
+
+static void names_on_the_way_are_charged(void **state)
+{
+    enum { N = 50 };
+    start_with_quotas();
+    add_numbered("hub", N, "s", ".t");
+    assert_in_range(add_alias("red", "app", "hub.t"), N * 50, N * 200);
+}
+
+static void token_over_its_quota_gets_few_addresses_until_it_has_room(void **state)
+{
+    start_with_quotas();
+    add_many("db", 20, NULL);
+    add_numbered("six", 20, "fd00::", "");
+    add_many("small", HOST_ADDRESSES_MAX - 1, NULL);
+    storage_quota = 1;
+    add_alias("red", "app", "db.t");
+    add_alias("red", "app6", "six.t");
+    add_alias("blue", "other", "db.t");
+    add_alias("red", "modest", "small.t");
+    assert_int_equal(count_answers("app.t", DNS_A), HOST_ADDRESSES_MAX);
+    assert_int_equal(count_answers("app6.t", DNS_AAAA), HOST_ADDRESSES_MAX);
+    assert_string_equal(limit_of("app"), "its token has exceeded its storage_quota");
+    assert_string_equal(limit_of("app6"), "its token has exceeded its storage_quota");
+    assert_null(limit_of("modest"));
+
+    storage_quota = QUOTA_MAX;
+    settle();
+    assert_int_equal(count_answers("app.t", DNS_A), 20);
+    assert_int_equal(count_answers("app6.t", DNS_AAAA), 20);
+    assert_int_equal(count_answers("other.t", DNS_A), 20);
+    assert_null(limit_of("app"));
+}
+
+static void token_over_its_quota_follows_few_names(void **state)
+{
+    start_with_quotas();
+    add_numbered("hub", 10, "s", ".t");
+    add("s9", "a", "10.0.0.1");
+    storage_quota = 1;
+    add_alias("red", "app", "hub.t");
+    assert_string_equal(describe("app", "a"), "its token has exceeded its storage_quota");
+    storage_quota = QUOTA_MAX;
+    settle();
+    assert_string_equal(describe("app", "a"), "10.0.0.1");
+}
+
+static void token_at_its_quota_keeps_its_addresses(void **state)
+{
+    start_with_quotas();
+    add_many("db", 500, NULL);
+    add_alias("red", "app", "db.t");
+    uint64_t used = used_bytes("red");
+    storage_quota = used - 1000;
+    dns_fixture_remove(&f, "db", "i0");
+    settle();
+    assert_int_equal(count_answers("app.t", DNS_A), 499);
+}
+
+static void limited_alias_survives_a_failed_allocation(void **state)
+{
+    start_with_quotas();
+    add_many("db", 20, NULL);
+    add_alias("red", "app", "db.t");
+    for (unsigned n = 0, has_failed = 1; has_failed; n++) {
+        storage_quota = 1;
+        add("db", "extra", n % 2 == 0 ? "10.1.0.1" : "10.1.0.2");
+        assert_int_equal(dns_fixture_flush(&f), 0);
+        heap_fail_at(n);
+        int rc = host_instances_resolve(hosts, f.now_ms);
+        has_failed = heap_reset();
+        assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
+        settle();
+        assert_int_equal(count_answers("app.t", DNS_A), HOST_ADDRESSES_MAX);
+        storage_quota = QUOTA_MAX;
+        settle();
+        assert_int_equal(count_answers("app.t", DNS_A), 21);
+    }
+}
+
 #define TEST(name) cmocka_unit_test_teardown(name, stop)
 
 int main(void)
@@ -349,6 +562,15 @@ int main(void)
         TEST(many_names_are_resolved_in_batches),
         TEST(tokens_take_turns),
         TEST(failed_allocation_is_retried),
+        TEST(constructor_frees_everything_after_a_failed_allocation),
+        TEST(instance_that_could_not_be_tracked_is_found_by_a_resync),
+        TEST(reload_and_undelivered_addresses_count_as_work),
+        TEST(addresses_are_charged_once_to_each_token),
+        TEST(names_on_the_way_are_charged),
+        TEST(token_over_its_quota_gets_few_addresses_until_it_has_room),
+        TEST(token_over_its_quota_follows_few_names),
+        TEST(token_at_its_quota_keeps_its_addresses),
+        TEST(limited_alias_survives_a_failed_allocation),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
