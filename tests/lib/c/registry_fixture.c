@@ -403,6 +403,8 @@ static void do_write(struct registry_fixture *w, const struct words *a)
         const char *hold = script_option(a, "hold", 0);
         ev.type = EVENT_DEREGISTER;
         ev.u.deregister.hold_ms = hold != NULL ? script_ms(hold) : 0;
+        ev.u.deregister.ends_hold = script_option(a, "unhold", 0) != NULL;
+        ev.u.deregister.has_crashed = script_option(a, "crashed", 0) != NULL;
     } else if (strcmp(name, "drain") == 0 || strcmp(name, "undrain") == 0) {
         ev.type = EVENT_DRAIN;
         ev.u.drain.off = name[0] == 'u';

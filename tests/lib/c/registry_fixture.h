@@ -9,7 +9,7 @@
  *     at T                       advances the clock to T
  *     register SERVICE ID|- ADDRESS PORT [ttl= weight= priority= tag= meta=k=v port=name:number check=
  *                                         session= imported=yes check_tags=a,b author= holder= keeper= silent=]
- *     renew SERVICE ID | deregister SERVICE ID [hold=T] | drain SERVICE ID | undrain SERVICE ID
+ *     renew SERVICE ID | deregister SERVICE ID [hold=T unhold=yes crashed=yes] | drain SERVICE ID | undrain SERVICE ID
  *     report SERVICE ID STATUS [note check= provisional=yes]
  *     probe SERVICE ID INDEX STATUS [output] [epoch=N] | close SESSION
  *     set SERVICE [ID] [weight= priority= answer= reset=yes force=yes] | host HOST [reason= reset=yes]

@@ -4,6 +4,7 @@ unit_tests += \
 	tests/unit/model/registry/test_protection \
 	tests/unit/model/registry/test_quota \
 	tests/unit/model/registry/test_reload \
+	tests/unit/model/registry/test_requests \
 	tests/unit/model/registry/test_scale \
 	tests/unit/model/registry/test_silence
 
@@ -16,6 +17,8 @@ tests_unit_model_registry_test_quota_SOURCES = tests/unit/model/registry/test_qu
 tests_unit_model_registry_test_quota_LDFLAGS = $(WRAP_HEAP)
 tests_unit_model_registry_test_reload_SOURCES = tests/unit/model/registry/test_reload.c $(heap) $(registry_fixture)
 tests_unit_model_registry_test_reload_LDFLAGS = $(WRAP_HEAP)
+tests_unit_model_registry_test_requests_SOURCES = tests/unit/model/registry/test_requests.c $(heap) $(registry_fixture)
+tests_unit_model_registry_test_requests_LDFLAGS = $(WRAP_HEAP)
 tests_unit_model_registry_test_scale_SOURCES = tests/unit/model/registry/test_scale.c $(heap)
 tests_unit_model_registry_test_scale_LDFLAGS = $(WRAP_HEAP)
 tests_unit_model_registry_test_silence_SOURCES = tests/unit/model/registry/test_silence.c $(heap) $(registry_fixture)

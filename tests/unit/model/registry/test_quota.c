@@ -436,6 +436,38 @@ static void health_changes_at_other_nodes_count(void **state)
     assert_int_equal(shop()->refusals[QUOTA_RATE], 1);
 }
 
+/* ── derived data ── */
+
+static void derived_data_may_exceed_the_storage_by_a_sixteenth(void **state)
+{
+    assert_ok("register web a 10.0.0.1 80" SHOP);
+    uint64_t registered = stored();
+    quota.storage_bytes = 160000;
+    quota_recharge(f.registry, "shop", 0, 160000 - registered);
+    assert_false(quota_is_exceeded(f.registry, "shop"));
+    quota_recharge(f.registry, "shop", 100, 10100);
+    assert_true(quota_is_exceeded(f.registry, "shop"));
+    assert_true(quota_admits_growth(f.registry, "shop", 0));
+    quota_recharge(f.registry, "shop", 0, 50);
+    assert_false(quota_admits_growth(f.registry, "shop", 49));
+    assert_true(quota_admits_growth(f.registry, "shop", 50));
+    quota_recharge(f.registry, "shop", 170050 - registered, 0);
+    assert_int_equal(stored(), registered);
+}
+
+static void derived_data_of_a_token_without_a_quota_is_unlimited(void **state)
+{
+    static const char *const tokens[] = {"other", "unknown"};
+    quota.storage_bytes = 1;
+    assert_ok("register web a 10.0.0.1 80 author=remote:other by=other");
+    for (size_t i = 0; i < 2; i++) {
+        quota_recharge(f.registry, tokens[i], 0, 1000);
+        assert_false(quota_is_exceeded(f.registry, tokens[i]));
+        assert_true(quota_admits_growth(f.registry, tokens[i], 0));
+        quota_recharge(f.registry, tokens[i], 1000, 0);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -463,6 +495,8 @@ int main(void)
         cmocka_unit_test_setup_teardown(flapping_tags_are_lost_together_and_not_regained, setup, teardown),
         cmocka_unit_test_setup_teardown(health_changes_at_other_nodes_count, setup, teardown),
         cmocka_unit_test_setup_teardown(large_failures_wait_for_those_in_flight, setup, teardown),
+        cmocka_unit_test_setup_teardown(derived_data_may_exceed_the_storage_by_a_sixteenth, setup, teardown),
+        cmocka_unit_test_setup_teardown(derived_data_of_a_token_without_a_quota_is_unlimited, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

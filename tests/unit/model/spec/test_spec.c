@@ -12,6 +12,8 @@
 #include "base/array.h"
 #include "model/spec/address.h"
 #include "model/spec/attribute.h"
+#include "model/spec/endpoint.h"
+#include "model/spec/listed_names.h"
 #include "tests/lib/c/heap.h"
 
 static const struct spec_limits limits = {.tags = 3, .meta = 3, .ports = 3, .checks = 2, .meta_bytes = 600};
@@ -537,6 +539,148 @@ static void test_borrowed_tags(void **state)
     spec_unref(untagged);
 }
 
+static void test_listed_names(void **state)
+{
+    static const char *const tags[] = {"Read_Only", "read-only", "a..b", "_http._tcp", "_other._tcp", "blue"};
+    static const struct port_input ports[] = {{"http", "80"}, {"dns", "53/udp"}};
+    static const char *const labels[] = {"",     "read-only",  NULL,       NULL, NULL, "_other._tcp",
+                                         "blue", "_http._tcp", "_dns._udp"};
+    struct spec_input in = minimal_input();
+    struct instance_spec *d;
+    in.tags = tags;
+    in.n_tags = ARRAY_LEN(tags);
+    in.ports = ports;
+    in.n_ports = ARRAY_LEN(ports);
+    assert_int_equal(spec_new(&in, &spec_default_limits, &d, NULL), 0);
+    assert_int_equal(listed_count(d), ARRAY_LEN(labels));
+    for (size_t name = 0; name < ARRAY_LEN(labels); name++) {
+        char label[LISTED_LABEL_SIZE] = "stale";
+        assert_int_equal(listed_label(d, name, label), labels[name] != NULL);
+        if (labels[name] != NULL)
+            assert_string_equal(label, labels[name]);
+    }
+    spec_unref(d);
+}
+
+static struct ip_endpoint endpoint(const char *text)
+{
+    struct ip_endpoint at;
+    assert_true(ip_endpoint_parse(text, &at));
+    return at;
+}
+
+static void test_endpoint_text(void **state)
+{
+    static const char *const valid[] = {"198.18.0.10:80", "[2001:db8::1]:65535"};
+    static const char *const invalid[] = {"", "10.0.0.1", "10.0.0.1:0", "web:80", "[10.0.0.1]:80", "[::1:80", "::1:80"};
+    for (size_t i = 0; i < ARRAY_LEN(valid); i++) {
+        char text[IP_ENDPOINT_TEXT_MAX] = "";
+        const struct ip_endpoint parsed = endpoint(valid[i]);
+        const struct ip_endpoint copy = ip_endpoint_of(parsed.is_v6, parsed.address, parsed.port);
+        assert_string_equal(ip_endpoint_text(&copy, text), valid[i]);
+    }
+    for (size_t i = 0; i < ARRAY_LEN(invalid); i++)
+        assert_false(ip_endpoint_parse(invalid[i], &(struct ip_endpoint){0}));
+}
+
+static void test_endpoint_order(void **state)
+{
+    const struct ip_endpoint first = endpoint("10.0.0.1:80");
+    const struct ip_endpoint other_port = endpoint("10.0.0.1:81");
+    const struct ip_endpoint second = endpoint("10.0.0.2:80");
+    const struct ip_endpoint same_bytes = endpoint("[a00:1::]:80");
+    assert_int_equal(ip_endpoint_compare(&first, &other_port), 0);
+    assert_true(ip_endpoint_compare(&first, &second) < 0);
+    assert_true(ip_endpoint_compare(&second, &same_bytes) < 0);
+    assert_true(ip_endpoint_compare(&same_bytes, &first) > 0);
+    assert_true(ip_endpoint_is_equal(&first, &first));
+    assert_false(ip_endpoint_is_equal(&first, &other_port));
+    assert_false(ip_endpoint_is_equal(&first, &second));
+}
+
+static void test_ordinary_endpoints(void **state)
+{
+    static const char *const ordinary[] = {"10.0.0.1:80",  "169.253.255.255:80", "223.255.255.255:80",
+                                           "[fec0::1]:80", "[a9fe::1]:80",       "100.100.100.201:80"};
+    static const char *const special[] = {"127.0.0.1:80",       "0.0.0.0:80",   "169.254.169.254:80",
+                                          "100.100.100.200:80", "239.0.0.1:80", "255.255.255.255:80",
+                                          "[::1]:80",           "[febf::1]:80", "[64:ff9b::a9fe:1]:80"};
+    for (size_t i = 0; i < ARRAY_LEN(ordinary); i++) {
+        struct ip_endpoint at = endpoint(ordinary[i]);
+        assert_true(ip_endpoint_is_ordinary(&at));
+        at.port = 0;
+        assert_false(ip_endpoint_is_ordinary(&at));
+    }
+    for (size_t i = 0; i < ARRAY_LEN(special); i++) {
+        const struct ip_endpoint at = endpoint(special[i]);
+        if (ip_endpoint_is_ordinary(&at))
+            fail_msg("%s is ordinary", special[i]);
+    }
+}
+
+static void test_lease_attributes_do_not_describe_the_instance(void **state)
+{
+    static const struct {
+        enum attribute_id id;
+        const char *value;
+    } cases[] = {{ATTRIBUTE_RENEW_TIMEOUT, "10"},
+                 {ATTRIBUTE_SOURCE, "docker"},
+                 {ATTRIBUTE_HOLDER, "a"},
+                 {ATTRIBUTE_KEEPER, "token@host"}};
+    const struct spec_input plain_input = minimal_input();
+    struct instance_spec *plain = make(&plain_input);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct spec_input in = minimal_input();
+        attribute_add(&in, NULL, cases[i].id, NULL, cases[i].value);
+        struct instance_spec *d = make(&in);
+        assert_true(spec_equal_except_lease(plain, d));
+        assert_false(spec_equal(plain, d));
+        assert_int_equal(spec_has_keeper(d), cases[i].id == ATTRIBUTE_KEEPER);
+        assert_false(spec_is_silent(d));
+        spec_unref(d);
+    }
+    spec_unref(plain);
+}
+
+/* `check` and `silent` may be NULL. */
+static struct instance_spec *make_kept(const char *check, const char *silent)
+{
+    struct spec_input in = minimal_input();
+    in.keeper = "token@host";
+    in.silent = silent;
+    in.checks = &check;
+    in.n_checks = check != NULL;
+    return make(&in);
+}
+
+static void test_port_probe_is_not_a_registered_check(void **state)
+{
+    static const struct {
+        const char *check, *silent;
+        bool has_probe;
+    } cases[] = {{PORT_PROBE, SILENT_PROBED, true},
+                 {PORT_PROBE, SILENT_CHECKED, false},
+                 {PORT_PROBE, NULL, false},
+                 {"tcp://:81", SILENT_PROBED, false},
+                 {NULL, SILENT_PROBED, false}};
+    struct instance_spec *unchecked = make_kept(NULL, NULL);
+    for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+        struct instance_spec *d = make_kept(cases[i].check, cases[i].silent);
+        assert_int_equal(spec_has_port_probe(d), cases[i].has_probe);
+        assert_int_equal(spec_same_checks(unchecked, d), cases[i].has_probe || cases[i].check == NULL);
+        assert_true(spec_same_checks(d, d));
+        spec_unref(d);
+    }
+    spec_unref(unchecked);
+}
+
+static void test_silent_reasons(void **state)
+{
+    assert_non_null(strstr(attribute_silent_reason(SILENT_CHECKED), "while its checks pass"));
+    assert_non_null(strstr(attribute_silent_reason(SILENT_PROBED), "if its port is open"));
+    assert_non_null(strstr(attribute_silent_reason(SILENT_UNPROBED), "cannot probe it"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -557,6 +701,13 @@ int main(void)
         cmocka_unit_test(test_invalid_regions),
         cmocka_unit_test(test_tags_that_are_dns_names),
         cmocka_unit_test(test_borrowed_tags),
+        cmocka_unit_test(test_listed_names),
+        cmocka_unit_test(test_endpoint_text),
+        cmocka_unit_test(test_endpoint_order),
+        cmocka_unit_test(test_ordinary_endpoints),
+        cmocka_unit_test(test_lease_attributes_do_not_describe_the_instance),
+        cmocka_unit_test(test_port_probe_is_not_a_registered_check),
+        cmocka_unit_test(test_silent_reasons),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
