@@ -171,6 +171,7 @@ static void ending_a_block_frees_the_id_and_removes_no_instance(void **state)
     run("register " WEB_A);
     assert_no_output("deregister web a unhold=yes", "removed");
     run("deregister web a hold=1h");
+    assert_no_output("deregister web a", "removed");
     assert_output("register " WEB_A, "is blocked");
     assert_output("deregister web a unhold=yes", "ok, removed");
     assert_output("register " WEB_A, ": ok");
@@ -202,6 +203,13 @@ static void token_may_create_half_of_the_services_that_others_leave(void **state
     assert_output("register five a 10.0.0.1 80", ": ok");
     assert_output("register six a 10.0.0.1 80", ": ok");
     assert_output("register seven a 10.0.0.1 80", "the limit of 6 services");
+}
+
+static void imported_instance_may_have_any_lease(void **state)
+{
+    run("options permanent=0");
+    assert_output("register " WEB_A " ttl=0", "not allowed");
+    assert_output("register " WEB_A " ttl=0 imported=yes", ": ok");
 }
 
 /* ── holders ── */
@@ -271,6 +279,35 @@ static void report_keeps_the_drain(void **state)
     assert_drained_by("at 11s", "ann");
 }
 
+static void drain_does_not_restore_a_lost_instance(void **state)
+{
+    run("register " WEB_A);
+    run("store failing");
+    run("at 30500ms");
+    run("store ok");
+    assert_output("drain web a", "expired web/a lost -> none");
+}
+
+static void lack_of_memory_does_not_lose_the_holder(void **state)
+{
+    f.injects_oom = true;
+    run("register " WEB_A " holder=new");
+    assert_output("register " WEB_A " weight=2", ": ok");
+    assert_string_equal(attribute_text(instance("a")->spec, ATTRIBUTE_HOLDER), "new");
+    assert_replaced_client_gets(ERR_BLOCKED);
+}
+
+static void failed_write_of_a_silence_is_retried_after_a_second(void **state)
+{
+    run("register " WEB_A " renew_timeout=10 holder=h keeper=t@h1");
+    run("store failing");
+    assert_output("at 6500ms", "6.000  store: put");
+    assert_string_equal(run("at 6999ms"), "");
+    run("store ok");
+    run("at 7100ms");
+    assert_true(instance("a")->is_silent);
+}
+
 /* ── clusters ── */
 
 static void assert_refused(const char *line, bool is_sign_of_life)
@@ -315,6 +352,49 @@ static void reply_that_writes_nothing_waits_for_a_current_replica(void **state)
     assert_output("commit 1", ": ok");
     assert_output("undrain web a", "store: state");
     run("commit 1");
+}
+
+static void report_for_another_node_waits_two_seconds_at_most(void **state)
+{
+    join_cluster();
+    run("replicate " WEB_A " owner=north check=\"ttl 1h\"");
+    run("store holding");
+    run("renew web a");
+    run("report web a warning");
+    run("at 1ms");
+    run("report web a critical");
+    run("renew web a");
+    run("at 2001ms");
+    assert_output("commit 1", "reply 2: -UNAVAILABLE");
+    assert_non_null(strstr(buf_cstr(&f.out), "critical to north"));
+    run("at 5001ms");
+    assert_output("commit 1", "renewal to north");
+    run("commit 1");
+}
+
+static void queued_report_for_an_own_instance_waits_longer_and_keeps_its_text(void **state)
+{
+    join_cluster();
+    run("register " WEB_A " check=\"ttl 1h\" check=\"ttl 2h\"");
+    run("store holding");
+    run("drain web a");
+    run("report web a warning slow check=2");
+    run("report web b critical another check=1");
+    run("at 5s");
+    assert_no_output("store ok", "UNAVAILABLE");
+    assert_output("show", "ttl 2h: warning since 5.000, slow");
+}
+
+static void renewal_through_the_store_keeps_the_drain(void **state)
+{
+    join_cluster();
+    run("replicate " WEB_A " owner=north check=tcp:// draining=yes state=draining");
+    f.owners[0].is_live = true;
+    run("owners away");
+    run("store holding");
+    assert_output("renew web a", "renewal to north");
+    assert_output("commit 1", "store: state web/a draining (draining)");
+    assert_output("commit 1", ": ok");
 }
 
 static void repeated_block_corrects_its_end(void **state)
@@ -365,6 +445,18 @@ static void holder_that_times_out_loses_its_tag_to_a_new_one_at_once(void **stat
     run("replicate web b 10.0.0.2 80 owner=north check=\"http://:80/ tag=primary\" check_tags=primary");
     assert_int_equal(instance("a")->spec->n_check_tags, 0);
     assert_output("show", "tag=primary: critical since 2.000");
+}
+
+static void new_holder_contests_only_the_passing_checks_of_its_tag(void **state)
+{
+    run("register " WEB_A " check=\"http://:80/ tag=primary\"");
+    run("register web b 10.0.0.2 80 check=\"http://:80/ tag=primary\"");
+    run("register web c 10.0.0.3 80 check=\"http://:80/ tag=primary\"");
+    run("probe web a 0 passing");
+    run("probe web c 0 passing");
+    assert_true(instance("a")->checks->states[0].is_contested);
+    assert_false(instance("b")->checks->states[0].is_contested);
+    assert_false(instance("c")->checks->states[0].is_contested);
 }
 
 static void lend_primary(void *arg, const struct instance *i, const struct instance_spec *spec,
@@ -422,6 +514,24 @@ static void only_a_new_output_counts_as_a_change_of_a_check(void **state)
     assert_int_equal(instance("a")->service->check_changes, before);
     run("report web a passing two");
     assert_int_equal(instance("a")->service->check_changes, before + 1);
+}
+
+static void report_to_an_unknown_check_names_it(void **state)
+{
+    run("register " WEB_A " check=tcp://");
+    assert_output("report web a passing ok check=disk", "has no ttl check \"disk\"");
+    assert_output("report web a passing", "has no ttl check to report to");
+}
+
+static void checks_do_not_end_a_drain_or_restore_a_lost_instance(void **state)
+{
+    run("register " WEB_A " ttl=0");
+    run("register web b 10.0.0.2 80");
+    run("drain web a");
+    run("store failing");
+    run("at 31s");
+    assert_int_equal(instance_checked_state(instance("a"), f.now_ms), STATE_DRAINING);
+    assert_int_equal(instance_checked_state(instance("b"), f.now_ms), STATE_LOST);
 }
 
 /* ── why an instance is served ── */
@@ -527,22 +637,32 @@ int main(void)
         TEST(ending_a_block_frees_the_id_and_removes_no_instance),
         TEST(only_its_importer_changes_an_instance_from_consul),
         TEST(token_may_create_half_of_the_services_that_others_leave),
+        TEST(imported_instance_may_have_any_lease),
         TEST(id_may_be_taken_back_from_a_holder_that_is_stopping_or_overdue),
         TEST(id_without_a_holder_may_be_taken_back_only_once_it_is_lost),
         TEST(holder_of_a_removed_instance_is_told_to_register_again),
         TEST(restart_ends_the_drain_of_a_static_instance_that_a_client_repeats),
         TEST(last_instance_waits_for_its_clients_if_they_can_fail_over),
         TEST(report_keeps_the_drain),
+        TEST(drain_does_not_restore_a_lost_instance),
+        TEST(lack_of_memory_does_not_lose_the_holder),
+        TEST(failed_write_of_a_silence_is_retried_after_a_second),
         TEST(paused_node_remembers_the_renewals_that_it_refuses),
         TEST(refused_renewal_is_no_longer_overdue),
         TEST(reply_that_writes_nothing_waits_for_a_current_replica),
+        TEST(report_for_another_node_waits_two_seconds_at_most),
+        TEST(queued_report_for_an_own_instance_waits_longer_and_keeps_its_text),
+        TEST(renewal_through_the_store_keeps_the_drain),
         TEST(repeated_block_corrects_its_end),
         TEST(new_holder_of_a_tag_shortens_the_claims_of_agents_to_that_tag),
         TEST(holder_that_times_out_loses_its_tag_to_a_new_one_at_once),
+        TEST(new_holder_contests_only_the_passing_checks_of_its_tag),
         TEST(lent_tags_follow_the_lender),
         TEST(rate_limit_says_nothing_about_a_tag),
         TEST(node_that_is_cut_off_is_patient_with_timeouts_only),
         TEST(only_a_new_output_counts_as_a_change_of_a_check),
+        TEST(report_to_an_unknown_check_names_it),
+        TEST(checks_do_not_end_a_drain_or_restore_a_lost_instance),
         TEST(first_reason_that_applies_is_given),
         TEST(warning_weight_applies_in_the_warning_state_and_is_at_least_one),
         TEST(reload_announces_each_change_of_a_policy),
