@@ -4,7 +4,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/must.h"
+#include "base/text/ascii.h"
 #include "api/http/cache.h"
 #include "api/http/consul/ids.h"
 #include "nameserver/publish/private.h"
@@ -184,10 +186,18 @@ static void run_handler(struct http_fixture *w, struct http_call *call)
 
 static enum http_method method_of(const char *line)
 {
-    return strncmp(line, "GET ", 4) == 0    ? HTTP_GET
-           : strncmp(line, "PUT ", 4) == 0  ? HTTP_PUT
-           : strncmp(line, "POST ", 5) == 0 ? HTTP_POST
-                                            : HTTP_OTHER;
+    static const struct {
+        const char *prefix;
+        enum http_method method;
+    } methods[] = {{"GET ", HTTP_GET},
+                   {"PUT ", HTTP_PUT},
+                   {"POST ", HTTP_POST},
+                   {"DELETE ", HTTP_DELETE},
+                   {"OPTIONS ", HTTP_OPTIONS}};
+    for (size_t i = 0; i < ARRAY_LEN(methods); i++)
+        if (ascii_has_prefix(line, methods[i].prefix))
+            return methods[i].method;
+    return HTTP_OTHER;
 }
 
 int http_fetch_as(struct http_fixture *w, const char *token, const char *line, const char *body)
@@ -195,6 +205,8 @@ int http_fetch_as(struct http_fixture *w, const char *token, const char *line, c
     struct http_request request = {
         .method = method_of(line), .method_name = "X", .token = token, .body = body, .body_len = strlen(body)};
     request.client.is_local = true;
+    request.host = w->host;
+    request.origin = w->origin;
     struct http_call call = {.server = &w->server, .request = &request};
     const char *space = strchr(line, ' ');
     char *target = malloc(strlen(line) + 1);

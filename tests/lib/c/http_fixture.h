@@ -26,6 +26,7 @@ struct http_fixture {
     struct http_server server;
     struct http_waiters waiters;
     struct access_tokens *tokens;
+    const char *host, *origin;      /* Headers of the following requests, or NULL. */
     const struct effect *answer;    /* Unused. */
     struct http_call *pending_call; /* The call that is waiting for the core's reply, or NULL. */
     enum http_outcome outcome;      /* Result of the latest http_call_run. */

@@ -41,6 +41,8 @@ static void bounds_are_inclusive(void **state)
 
 static void overflow_does_not_wrap(void **state)
 {
+    uint64_t n;
+    assert_false(number_parse("18446744073709551616", 0, UINT64_MAX, &n));
     assert_int_equal(number_or("18446744073709551615", UINT64_MAX, 7), UINT64_MAX);
     assert_int_equal(number_or("18446744073709551616", UINT64_MAX, 7), 7);
     assert_int_equal(number_or("18446744073709551620", UINT64_MAX, 7), 7);

@@ -18,6 +18,8 @@
 #include "base/io/clock.h"
 #include "base/log.h"
 #include "base/size.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
 
 static void valid_durations_are_parsed(void **state)
 {
@@ -361,6 +363,48 @@ static void sizes_are_parsed_up_to_64_bits(void **state)
     assert_int_equal(size_parse("1kb", &bytes), ERR_BADARG);
 }
 
+static void only_capital_letters_are_lowered(void **state)
+{
+    char text[] = "@AMZ[`az{09\xc4";
+    for (char *at = text; *at != '\0'; at++)
+        *at = ascii_to_lower(*at);
+    assert_string_equal(text, "@amz[`az{09\xc4");
+}
+
+static void prefixes_are_removed(void **state)
+{
+    assert_string_equal(ascii_after_prefix("tcp://db", "tcp://"), "db");
+    assert_string_equal(ascii_after_prefix("tcp://", "tcp://"), "");
+    assert_null(ascii_after_prefix("tcp:/", "tcp://"));
+    assert_null(ascii_after_prefix("TCP://db", "tcp://"));
+}
+
+static void copies_are_terminated(void **state)
+{
+    char out[8] = "xxxxxxx";
+    cstr_from_bytes(out, "abcdef", 3);
+    assert_string_equal(out, "abc");
+    CSTR_COPY_UNTIL(out, "web.lab:80", ":.");
+    assert_string_equal(out, "web");
+}
+
+static void null_is_empty_but_differs_from_an_empty_string(void **state)
+{
+    const char *const names[] = {"db", "web"};
+    char db[] = "db";
+    assert_true(cstr_is_empty(NULL));
+    assert_true(cstr_is_empty(""));
+    assert_false(cstr_is_empty(db));
+    assert_string_equal(cstr_or_empty(NULL), "");
+    assert_string_equal(cstr_or_empty(db), "db");
+    assert_true(cstr_equal(NULL, NULL));
+    assert_false(cstr_equal(NULL, ""));
+    assert_false(cstr_equal("", NULL));
+    assert_true(cstr_equal(db, names[0]));
+    assert_false(cstr_equal(db, names[1]));
+    assert_true(cstr_compare_items(&names[0], &names[1]) < 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -382,6 +426,10 @@ int main(void)
         cmocka_unit_test(json_log_lines_are_valid_at_every_length),
         cmocka_unit_test(times_of_rfc_3339_are_parsed),
         cmocka_unit_test(sizes_are_parsed_up_to_64_bits),
+        cmocka_unit_test(only_capital_letters_are_lowered),
+        cmocka_unit_test(prefixes_are_removed),
+        cmocka_unit_test(copies_are_terminated),
+        cmocka_unit_test(null_is_empty_but_differs_from_an_empty_string),
     };
     return cmocka_run_group_tests_name("text", tests, NULL, NULL);
 }

@@ -1,5 +1,6 @@
 unit_tests += \
 	tests/unit/cli/doctor/test_host_files \
+	tests/unit/cli/doctor/test_server \
 	tests/unit/cli/doctor/test_snippet \
 	tests/unit/cli/export/test_catalog \
 	tests/unit/cli/export/test_follow \
@@ -14,6 +15,9 @@ unit_tests += \
 	tests/unit/cli/test_text
 
 tests_unit_cli_doctor_test_host_files_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
+tests_unit_cli_doctor_test_server_LDADD = $(rollcall_LDADD) $(CMOCKA_LIBS)
+tests_unit_cli_doctor_test_server_LDFLAGS = -Wl,--wrap=dns_query,--wrap=screen_print,--wrap=client_open \
+	-Wl,--wrap=client_call,--wrap=client_server_address,--wrap=client_local_address
 tests_unit_cli_doctor_test_snippet_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_export_test_catalog_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)
 tests_unit_cli_export_test_follow_LDADD = $(CLI_LIBS) libbase_io.a $(LDADD)

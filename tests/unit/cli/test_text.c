@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "client/cmdline/args.h"
+#include "cli/input/endpoint.h"
 #include "cli/json.h"
 #include "cli/registration.h"
 #include "client/cmdline/screen.h"
@@ -216,18 +217,33 @@ static void options_build_register_command(void **state)
         assert_string_equal(words[i], expected[i]);
 }
 
+static void endpoints_have_one_numeric_port(void **state)
+{
+    static const char *const valid[][3] = {
+        {"db.", "db", ""},
+        {":65535", "", "65535"},
+        {"[::1]:80", "::1", "80"},
+        {"10.0.0.1:80,[::1]:80", "10.0.0.1,::1", "80"},
+    };
+    static const char *const invalid[] = {"db:", "db:http", "db:100000", "[::1", "[::1]80", "10.0.0.1:80,[::1]:81"};
+    struct endpoint_operand endpoint;
+    for (size_t i = 0; i < sizeof(valid) / sizeof(valid[0]); i++) {
+        assert_true(endpoint_parse(valid[i][0], &endpoint));
+        assert_string_equal(endpoint.address, valid[i][1]);
+        assert_string_equal(endpoint.port, valid[i][2]);
+    }
+    for (size_t i = 0; i < sizeof(invalid) / sizeof(invalid[0]); i++)
+        assert_false(endpoint_parse(invalid[i], &endpoint));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(columns_are_as_wide_as_their_widest_cell),
-        cmocka_unit_test(colors_do_not_affect_column_width),
-        cmocka_unit_test(control_characters_are_sanitized),
-        cmocka_unit_test(each_address_has_its_port),
-        cmocka_unit_test(replies_keep_their_types),
-        cmocka_unit_test(long_host_name_is_printed_in_full),
-        cmocka_unit_test(options_and_arguments_can_be_mixed),
-        cmocka_unit_test(posixly_correct_has_no_effect),
-        cmocka_unit_test(invalid_options_are_rejected),
+        cmocka_unit_test(endpoints_have_one_numeric_port),   cmocka_unit_test(columns_are_as_wide_as_their_widest_cell),
+        cmocka_unit_test(colors_do_not_affect_column_width), cmocka_unit_test(control_characters_are_sanitized),
+        cmocka_unit_test(each_address_has_its_port),         cmocka_unit_test(replies_keep_their_types),
+        cmocka_unit_test(long_host_name_is_printed_in_full), cmocka_unit_test(options_and_arguments_can_be_mixed),
+        cmocka_unit_test(posixly_correct_has_no_effect),     cmocka_unit_test(invalid_options_are_rejected),
         cmocka_unit_test(options_build_register_command),
     };
     return cmocka_run_group_tests_name("cli text", tests, NULL, NULL);

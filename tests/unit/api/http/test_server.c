@@ -1,4 +1,5 @@
-/* Tests the timeout of HTTP connections, with real sockets on virtual time. */
+/* Tests the timeout of HTTP connections and the rejection of requests, with real sockets on virtual time. */
+#include <errno.h>
 #include <netinet/in.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -140,11 +141,59 @@ static void complete_request_restarts_the_timeout(void **state)
     assert_int_equal(counts(f).open, 0);
 }
 
+/* Sends a request, and runs the server until the response contains `part`. */
+static void expect_response(struct fixture *f, const char *request, const char *part)
+{
+    char response[2048] = "";
+    assert_int_equal(send(f->client, request, strlen(request), MSG_NOSIGNAL), strlen(request));
+    for (size_t len = 0; strstr(response, part) == NULL; len = strlen(response)) {
+        ev_run(f->loop, EVRUN_NOWAIT);
+        ssize_t n = recv(f->client, response + len, sizeof(response) - len - 1, MSG_DONTWAIT);
+        if (n == 0 || (n < 0 && errno != EAGAIN))
+            fail_msg("no %s in %s", part, response);
+    }
+}
+
+#define LAST_HEADERS "Host: x\r\nConnection: close\r\n\r\n"
+
+static void body_of_the_maximum_size_is_accepted(void **state)
+{
+    expect_response(*state, "PUT /v1/txn HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 524288\r\n" LAST_HEADERS,
+                    "HTTP/1.1 100 ");
+}
+
+static void larger_body_is_refused_before_it_is_sent(void **state)
+{
+    expect_response(*state, "PUT /v1/txn HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 524289\r\n" LAST_HEADERS,
+                    "the request body exceeds 524288 bytes");
+}
+
+static void invalid_encoding_is_explained(void **state)
+{
+    expect_response(*state, "GET /v1/services?a=%zz HTTP/1.1\r\n" LAST_HEADERS, "invalid request path or % encoding");
+}
+
+static void unknown_method_is_not_allowed(void **state)
+{
+    expect_response(*state, "PATCH /v1/services HTTP/1.1\r\n" LAST_HEADERS, "method PATCH not allowed");
+}
+
+static void browser_cannot_write_with_get(void **state)
+{
+    expect_response(*state, "GET /v1/agent/check/pass/a HTTP/1.1\r\nUser-Agent: Mozilla/5.0\r\n" LAST_HEADERS,
+                    "cross-origin write requests are not allowed");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(trickling_request_times_out_after_a_minute, setup, teardown),
         cmocka_unit_test_setup_teardown(complete_request_restarts_the_timeout, setup, teardown),
+        cmocka_unit_test_setup_teardown(body_of_the_maximum_size_is_accepted, setup, teardown),
+        cmocka_unit_test_setup_teardown(larger_body_is_refused_before_it_is_sent, setup, teardown),
+        cmocka_unit_test_setup_teardown(invalid_encoding_is_explained, setup, teardown),
+        cmocka_unit_test_setup_teardown(unknown_method_is_not_allowed, setup, teardown),
+        cmocka_unit_test_setup_teardown(browser_cannot_write_with_get, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -260,6 +260,19 @@ static void check_origin_is_listed(void **state)
     free(check);
 }
 
+static void overrides_are_listed_by_service(void **state)
+{
+    run_command("REGISTER web 10.0.0.1 80 ID a\n");
+    run_command("REGISTER db 10.0.0.1 80 ID a\n");
+    run_command("OVERRIDE web a WEIGHT 5\n");
+    run_command("OVERRIDE db a WEIGHT 5\n");
+    const struct render_context context = command_render_context(&f.server, &f.client.access);
+    list = listing_of_overrides(&context, "WEB");
+    assert_true(write_chunk(4096));
+    assert_memory_equal(text.data, "*1\r\n", 4);
+    assert_int_equal(count("\r\nweb\r\n"), 1);
+}
+
 static void unfinished_listing_can_be_freed(void **state)
 {
     for (unsigned i = 0; i < N; i++)
@@ -286,6 +299,7 @@ int main(void)
         TEST(iteration_visits_stable_instances_once),
         TEST(lease_ms_is_not_rounded),
         TEST(check_origin_is_listed),
+        TEST(overrides_are_listed_by_service),
         TEST(unfinished_listing_can_be_freed),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

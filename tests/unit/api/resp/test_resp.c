@@ -107,6 +107,12 @@ static const struct stream {
 } streams[] = {
     {S("*1\r\n$4\r\nPING\r\n"), "PING;"},
     {S("*3\r\n$5\r\nRENEW\r\n$3\r\nweb\r\n$1\r\na\r\n*1\r\n$4\r\nPING\r\n"), "RENEW|web|a;PING;"},
+    /* HTTP ends the connection, so that a web page cannot run the body of its request as commands. */
+    {S("POST / HTTP/1.1\r\nPING\r\n"), "!!BADARG;"},
+    {S("POST /\" http/1.\nPING\n"), "!!BADARG;"},
+    {S("Host: a\r\nPING\r\n"), "!!BADARG;"},
+    {S("HOST:\nPING\n"), "!!BADARG;"},
+    {S("host\nhose: a\nPING HTTP/1.1\n"), "host;hose:|a;PING|HTTP/1.1;"},
     {S("*2\r\n$4\r\nPING\r\n$0\r\n\r\n"), "PING|;"},
     {S("*2\r\n$4\r\nPING\r\n$7\r\na\r\nb\xff\r\n\r\n"), "PING|a\\x0d\\x0ab\\xff\\x0d\\x0a;"},
     {S("*0\r\n*-1\r\nPING\r\n"), ";;PING;"},

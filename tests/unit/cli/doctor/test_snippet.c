@@ -79,12 +79,31 @@ static void servers_and_search_domains_are_listed(void **state)
     buf_fini(&out);
 }
 
+static void each_resolver_has_its_list_and_comment_syntax(void **state)
+{
+    static const struct snippet_server servers[] = {{"10.0.0.1", "53"}, {"10.0.0.2", "53"}};
+    static const char *const rows[][2] = {
+        {"forward-zones+=s=127.0.0.1:53", "forward-zones+=s=10.0.0.1:53;10.0.0.2:53"},
+        {"policy.add({'127.0.0.1@53'})", "policy.add({'10.0.0.1@53', '10.0.0.2@53'})"},
+        {"// 127.0.0.1", "// 10.0.0.1"},
+        {"-- 127.0.0.1", "-- 10.0.0.1"},
+    };
+    const struct snippet_values v = {"s", "", servers, 2, ""};
+    for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
+        struct buf out = {0};
+        snippet_fill(rows[i][0], &v, &out);
+        assert_string_equal(buf_cstr(&out), rows[i][1]);
+        buf_fini(&out);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(port_syntax_of_each_resolver_is_preserved),
         cmocka_unit_test(every_snippet_is_fully_substituted),
         cmocka_unit_test(servers_and_search_domains_are_listed),
+        cmocka_unit_test(each_resolver_has_its_list_and_comment_syntax),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
