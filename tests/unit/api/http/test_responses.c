@@ -20,6 +20,7 @@
 
 #define TEXT_MAX 1024
 #define REGISTER "PUT /v1/agent/service/register"
+#define WRITER   "87654321"
 #define ROOT     "12345678"
 
 static struct http_fixture f;
@@ -67,7 +68,7 @@ int __wrap_publish_virtual_targets(struct publisher *p, const struct config_virt
 
 static int setup(void **state)
 {
-    http_fixture_init(&f, "root " ROOT " admin\n");
+    http_fixture_init(&f, "root " ROOT " admin\nci " WRITER " write=web\n");
     token = ROOT;
     n_virtuals = 0;
     targets_rc = 0;
@@ -416,6 +417,37 @@ static void passing_includes_a_warning_only_if_the_client_is_silent(void **state
     i->is_silent = false;
 }
 
+/* Registers the instance a of web at 10.0.0.5:80 without the HTTP API. */
+static void register_natively(const char *check)
+{
+    struct spec_input in = {.id = "a", .address = "10.0.0.5", .port = "80", .checks = &check, .n_checks = 1};
+    struct event ev = {.type = EVENT_REGISTER, .service = "web", .id = "a"};
+    assert_int_equal(spec_new(&in, &spec_default_limits, &ev.u.reg.spec, NULL), 0);
+    core_event(f.core, &ev, &f.time);
+    http_event_release(&ev);
+    http_advance(&f, 100);
+}
+
+#define WEB_AT(port) "{\"Name\":\"web\",\"ID\":\"web:a\",\"Address\":\"10.0.0.5\",\"Port\":" #port "}"
+
+static void inherited_secrets_cannot_be_sent_to_another_port(void **state)
+{
+    register_natively("http:///health interval=5s header=\"Authorization: secret\"");
+    assert_int_equal(http_fetch_as(&f, WRITER, REGISTER, WEB_AT(81)), 400);
+    assert_has(f.text, "check 1 has secrets");
+    assert_int_equal(http_fetch_as(&f, WRITER, REGISTER, WEB_AT(80)), 200);
+    register_natively("http://:90/health interval=5s header=\"Authorization: secret\"");
+    assert_int_equal(http_fetch_as(&f, WRITER, REGISTER, WEB_AT(81)), 200);
+}
+
+static void removed_check_takes_its_description_along(void **state)
+{
+    register_web();
+    put("PUT /v1/agent/check/deregister/service:a", "");
+    expect("GET /v1/services/web", 200, "'checks':[]");
+    assert_null(strstr(f.text, "see wiki"));
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
@@ -444,6 +476,8 @@ int main(void)
         TEST(check_of_another_node_shows_the_cause_of_the_failure),
         TEST(passing_includes_protected_instances),
         TEST(passing_includes_a_warning_only_if_the_client_is_silent),
+        TEST(inherited_secrets_cannot_be_sent_to_another_port),
+        TEST(removed_check_takes_its_description_along),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

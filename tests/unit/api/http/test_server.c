@@ -184,6 +184,12 @@ static void browser_cannot_write_with_get(void **state)
                     "cross-origin write requests are not allowed");
 }
 
+static void other_client_may_write_with_get(void **state)
+{
+    expect_response(*state, "GET /v1/agent/check/pass/a HTTP/1.1\r\nUser-Agent: curl/8\r\n" LAST_HEADERS,
+                    "does not have associated TTL");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -194,6 +200,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(invalid_encoding_is_explained, setup, teardown),
         cmocka_unit_test_setup_teardown(unknown_method_is_not_allowed, setup, teardown),
         cmocka_unit_test_setup_teardown(browser_cannot_write_with_get, setup, teardown),
+        cmocka_unit_test_setup_teardown(other_client_may_write_with_get, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
