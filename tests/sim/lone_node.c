@@ -94,7 +94,12 @@ static void trace_request(struct lone_node *n, const struct peer_address *to, co
     case PEER_FAILED:
         trace(&n->trace, TOPIC_SEND, "%s: %s is %s", to->node, q->id, q->value != 0 ? "silent" : "failing");
         break;
+    case PEER_HEARD:
+        trace(&n->trace, TOPIC_SEND, "%s: heard %s/%s", to->node, q->service, q->id);
+        break;
     case PEER_FIND_RELAY: /* The simulated clusters cover relays. */
+    case PEER_WATCH:
+        n->relay_serial = q->serial;
         break;
     default:
         trace(&n->trace, TOPIC_PING, "%s", to->node);
@@ -296,7 +301,7 @@ void lone_node_begin(struct lone_node *n)
     n->is_woken = false;
     n->time.mono_ms = LONE_BOOT_MS + n->trace.now_ms;
     n->time.now_ms = n->time.mono_ms;
-    n->time.wall_us = (LONE_WALL_MS + n->trace.now_ms) * 1000;
+    n->time.wall_us = (LONE_WALL_MS + n->trace.now_ms + (uint64_t)n->clock_error_ms) * 1000;
     heap_resume();
     if (n->is_in_module) {
         lone_module_event(MODULE_BEGIN);

@@ -42,6 +42,12 @@ static struct {
     size_t n;
 } foreign;
 
+/* The instances whose clients renew at this node. */
+static struct {
+    const char *paths[WORDS_MAX];
+    size_t n;
+} renewing;
+
 #define RESULT(...) trace(&node.trace, TOPIC_RESULT, __VA_ARGS__)
 
 /* ── arguments ── */
@@ -69,6 +75,13 @@ static uint64_t number_option(const char *name, uint64_t fallback)
 static uint64_t parse_ms(const char *seconds)
 {
     return (uint64_t)(strtod(seconds, NULL) * 1000 + 0.5);
+}
+
+static int64_t parse_signed_ms(const char *seconds)
+{
+    if (seconds[0] == '-')
+        return -(int64_t)parse_ms(seconds + 1);
+    return (int64_t)parse_ms(seconds);
 }
 
 static int parse_code(const char *name)
@@ -175,10 +188,40 @@ static void run_start(void)
     }
 }
 
+static void run_renewing(void)
+{
+    for (renewing.n = 0; !is_word(renewing.n + 1, ""); renewing.n++)
+        renewing.paths[renewing.n] = words[renewing.n + 1];
+}
+
+static void send_renewals(void)
+{
+    lone_node_begin(&node);
+    for (size_t i = 0; i < renewing.n; i++) {
+        const struct names names = split_path(renewing.paths[i]);
+        const struct event renewal = {.type = EVENT_RENEW, .service = names.service, .id = names.id};
+        heap_resume();
+        core_event(node.core, &renewal, &node.time);
+        heap_suspend();
+    }
+    lone_node_end(&node);
+}
+
 static void run_at(void)
 {
-    must(parse_ms(words[1]) >= node.trace.now_ms);
-    lone_node_run(&node, parse_ms(words[1]));
+    uint64_t until_ms = parse_ms(words[1]);
+    must(until_ms >= node.trace.now_ms);
+    for (uint64_t second = node.trace.now_ms / 1000 + 1; renewing.n > 0 && second * 1000 <= until_ms; second++) {
+        lone_node_run(&node, second * 1000);
+        send_renewals();
+    }
+    lone_node_run(&node, until_ms);
+}
+
+static void run_clock(void)
+{
+    node.clock_error_ms = parse_signed_ms(words[1]);
+    node.is_woken = true;
 }
 
 static void run_skip(void)
@@ -270,6 +313,13 @@ static void run_status(void)
     print_result(&text);
 }
 
+static void run_recovering(void)
+{
+    struct cluster_status s;
+    cluster_status(node.cluster, &s);
+    RESULT("%s", s.is_recovering ? "yes" : "no");
+}
+
 static void run_revisions(void)
 {
     struct cluster_status s;
@@ -359,6 +409,24 @@ static void run_stalled(void)
 static void run_preload_nodes(void)
 {
     cluster_preload_nodes(node.cluster, words[1]);
+}
+
+static void run_saved_nodes(void)
+{
+    struct buf text = {0};
+    buf_putc(&text, ' ');
+    cluster_save_nodes(node.cluster, &text);
+    for (size_t i = 0; i < text.len; i++)
+        if (text.data[i] == '\n')
+            text.data[i] = ';';
+    buf_printf(&text, " version %" PRIu64, cluster_saved_nodes_version(node.cluster));
+    print_result(&text);
+}
+
+static void run_ns_offer(void)
+{
+    cluster_set_ns_offer(node.cluster, words[1]);
+    node.is_woken = true;
 }
 
 static void run_token(void)
@@ -772,8 +840,8 @@ static const char *empty_relay_response(void)
 
 static void run_from(void)
 {
-    static const char *const kinds[PEER_KINDS] = {"",       "probe",      "takeover", "verdict", "state",  "ping",
-                                                  "failed", "find-relay", "watch",    "range",   "relayed"};
+    static const char *const kinds[PEER_KINDS] = {"",       "probe",      "takeover", "verdict", "state",   "ping",
+                                                  "failed", "find-relay", "watch",    "range",   "relayed", "heard"};
     struct proxy_request q = {.from = words[1], .service = "", .id = "", .serial = number_option("serial", 0)};
     while (!is_word(2, kinds[q.kind]))
         q.kind++;
@@ -787,6 +855,12 @@ static void run_from(void)
         q.value = is_word(4, "silent");
     } else if (q.kind == PEER_RELAYED) {
         q.id = empty_relay_response();
+        q.serial = number_option("serial", node.relay_serial);
+    } else if (q.kind == PEER_PING) {
+        q.value = number_option("value", 0);
+        if (option("clock", NULL) != NULL)
+            q.value = LONE_WALL_MS + node.trace.now_ms + (uint64_t)parse_signed_ms(option("clock", NULL));
+        node.is_woken |= q.value != 0; /* The clock is chosen when an iteration begins. */
     } else if (q.kind == PEER_PROBE || q.kind == PEER_TAKEOVER) {
         q.value = fingerprint(names, words[4]);
     } else {
@@ -886,18 +960,23 @@ static const struct script_command {
     /* start [registry | only] [node= address= prefix= compact= quota= stale= imbalance= check= replaces=]
      * `only` frees it again. */
     {"start", run_start, false},
-    {"at", run_at, false},         /* at SECONDS: runs until then */
-    {"skip", run_skip, false},     /* skip SECONDS: the process is stopped until then */
-    {"poll", run_poll, true},      /* poll on | off: whether the store's updates are taken */
-    {"memory", run_memory, false}, /* memory fails | fails-once [after=ALLOCATIONS] | fails-anywhere | works */
+    {"at", run_at, false},             /* at SECONDS: runs until then */
+    {"skip", run_skip, false},         /* skip SECONDS: the process is stopped until then */
+    {"poll", run_poll, true},          /* poll on | off: whether the store's updates are taken */
+    {"memory", run_memory, false},     /* memory fails | fails-once [after=ALLOCATIONS] | fails-anywhere | works */
+    {"clock", run_clock, false},       /* clock SECONDS: by how much the host's wall clock is ahead from now on */
+    {"renewing", run_renewing, false}, /* renewing [PATH...]: the clients that renew here at every full second */
     {"leave", run_leave, true},
     {"resign", run_resign, true},
     {"reclaim", run_reclaim, false},
+    {"ns-offer", run_ns_offer, true}, /* ns-offer OFFER */
 
     {"status", run_status, true},
+    {"recovering", run_recovering, false},
     {"revisions", run_revisions, true},
     {"counters", run_counters, false},
     {"nodes", run_nodes, false},
+    {"saved-nodes", run_saved_nodes, false},
     {"features", run_features, false},
     {"members", run_members, false},
     {"stalled", run_stalled, false}, /* stalled SECONDS: whether the latest iteration may still acknowledge then */
@@ -936,7 +1015,8 @@ static const struct script_command {
     {"result", run_result, true}, /* result PATTERN STATUS [OUTPUT]: ends the running probes */
     /* from NODE probe|takeover PATH CHECK [index= address=] | verdict STATUS |
      *           state PATH STATUS REVISION [error|refused|timeout [fast]] |
-     *           failed NODE [silent] | ping | relayed; all with [serial= times=] */
+     *           failed NODE [silent] | ping [clock=SECONDS-AHEAD | value=] | relayed | heard PATH;
+     * all with [serial= times=] */
     {"from", run_from, true},
 
     {"start-module", run_start_module, false}, /* start-module [CONFIGURATION] [protect=PERCENT]: see lone_module.h */
@@ -1006,6 +1086,7 @@ static const char *play(const char *path, char *text)
     long n_blocks = heap_live();
     heap_suspend();
     lone_node_init(&node);
+    renewing.n = 0;
     transcript_play(text, &node.trace.out, run_command, NULL);
     (void)heap_reset();
     lone_node_fini(&node);
