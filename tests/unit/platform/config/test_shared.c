@@ -1,4 +1,5 @@
-/* Tests what the network may set, the text of shared settings, and allocation failures while they are handled. */
+/* Tests what the network may set, the text of shared settings, allocation failures while they are handled, and the
+ * digests by which nodes compare their settings. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -9,6 +10,7 @@
 
 #include "daemon/schema.h"
 #include "model/registry/setting/shared_config.h"
+#include "platform/config/digest.h"
 #include "platform/config/option.h"
 #include "platform/config/shared.h"
 #include "tests/lib/c/config_text.h"
@@ -127,6 +129,71 @@ static void allocation_failure_does_not_leak(void **state)
     }
 }
 
+static void write_digest(const char *text, struct buf *out)
+{
+    const struct config_source source = {.schema = &daemon_schema};
+    struct config *c;
+    assert_int_equal(config_parse(text, strlen(text), "local", &source, &c, NULL), 0);
+    digest_write(c, c, out);
+    config_free(c);
+}
+
+/* `expected` has a semicolon after each name. */
+static void expect_differences(const char *text, const char *other_text, const char *expected)
+{
+    struct buf digest = {0};
+    struct buf other = {0};
+    struct buf names = {0};
+    char name[DIGEST_NAME_MAX];
+    write_digest(text, &digest);
+    write_digest(other_text, &other);
+    struct digest_cursor cursor = {buf_cstr(&digest), buf_cstr(&other)};
+    while (digest_next_difference(&cursor, name))
+        buf_printf(&names, "%s;", name);
+    assert_string_equal(buf_cstr(&names), expected);
+    buf_fini(&names);
+    buf_fini(&other);
+    buf_fini(&digest);
+}
+
+static void digests_name_the_settings_that_differ(void **state)
+{
+    expect_differences("[dns]\nttl = 60s\n", "[dns]\nttl = 1m\n", "");
+    expect_differences("[dns]\nttl = 3\n", "[service Web]\nttl = 3\n", "[dns] ttl;[service web];");
+    expect_differences("[service web]\n", "[service web]\nmin_instances = 2\n", "[service web];");
+}
+
+/* An upgrade must not make every named section look different from that of the nodes of 1.0.0. */
+static void digest_of_a_section_is_that_of_the_first_release(void **state)
+{
+    struct buf digest = {0};
+    write_digest("[service web]\nttl = 3\n", &digest);
+    assert_non_null(strstr(buf_cstr(&digest), "\n[service web]\tad400bec\n"));
+    buf_fini(&digest);
+}
+
+static void many_sections_share_a_line_of_the_digest(void **state)
+{
+    struct buf text = {0};
+    struct buf other = {0};
+    for (unsigned i = 0; i < 257; i++) {
+        buf_printf(&text, "[service s%u]\nttl = 3\n", i);
+        buf_printf(&other, "[service s%u]\nttl = 3\n", 256 - i);
+    }
+    expect_differences(buf_cstr(&text), buf_cstr(&other), "");
+    buf_puts(&other, "max_answers = 2\n");
+    expect_differences(buf_cstr(&text), buf_cstr(&other), "[service *];");
+    buf_fini(&other);
+    buf_fini(&text);
+}
+
+static void digest_of_tokens_ignores_layout_and_order(void **state)
+{
+    assert_int_equal(digest_of_lines(NULL), 0);
+    assert_int_equal(digest_of_lines("a 1\nb 2\n"), digest_of_lines("# note\n  b\t2\n\na 1"));
+    assert_int_not_equal(digest_of_lines("a 1\nb 2\n"), digest_of_lines("a 1\nb 3\n"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -135,6 +202,10 @@ int main(void)
         cmocka_unit_test(text_is_written_as_it_is_read),
         cmocka_unit_test(stored_form_starts_with_a_version),
         cmocka_unit_test(allocation_failure_does_not_leak),
+        cmocka_unit_test(digests_name_the_settings_that_differ),
+        cmocka_unit_test(digest_of_a_section_is_that_of_the_first_release),
+        cmocka_unit_test(many_sections_share_a_line_of_the_digest),
+        cmocka_unit_test(digest_of_tokens_ignores_layout_and_order),
     };
     return cmocka_run_group_tests_name("shared settings", tests, NULL, NULL);
 }

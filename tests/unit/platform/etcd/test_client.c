@@ -9,7 +9,8 @@
 #include <cmocka.h>
 
 #include "base/buf.h"
-#include "platform/etcd/io/client.h"
+#include "base/io/clock.h"
+#include "platform/etcd/io/client_private.h"
 #include "tests/lib/c/heap.h"
 #include "tests/lib/fakes/grpc_target.h"
 
@@ -64,8 +65,8 @@ static void endpoint_syntax_is_validated(void **state)
 {
     static const char *const valid[] = {"10.0.0.1:2379", "etcd-1", "http://etcd-1.example.org:2379", "[2001:db8::1]",
                                         "[::1]:1"};
-    static const char *const invalid[] = {"",    "etcd-1:0",  "etcd-1:65536", "etcd-1:x",     "etcd-1:2379/v3",
-                                          "::1", "[::1]2379", "a b",          "ftp://etcd-1", "https://etcd-1"};
+    static const char *const invalid[] = {"",      "etcd-1:0",  "etcd-1:65536", "etcd-1:x",     "etcd-1:2379/v3", "::1",
+                                          ":2379", "[::1]2379", "a b",          "ftp://etcd-1", "https://etcd-1"};
     struct etcd *client;
     struct err e;
     for (size_t i = 0; i < sizeof(valid) / sizeof(valid[0]); i++) {
@@ -79,6 +80,47 @@ static void endpoint_syntax_is_validated(void **state)
     assert_int_equal(open_client("http://etcd-1", &(struct tls_files){.is_insecure = true}, &client, &e), ERR_BADARG);
     struct etcd_client_options none = {.loop = loop};
     assert_int_equal(etcd_client_new(&none, &client, &e), ERR_BADARG);
+}
+
+static void expect_endpoint(const char *given, const struct tls_files *tls, const char *expected)
+{
+    struct etcd *client;
+    assert_int_equal(open_client(given, tls, &client, NULL), 0);
+    assert_string_equal(((struct etcd_client *)client)->endpoints[0].text, expected);
+    etcd_client_free(client);
+}
+
+static void endpoint_is_named_by_host_and_port(void **state)
+{
+    expect_endpoint("etcd-1", NULL, "etcd-1:2379");
+    expect_endpoint("http://[2001:db8::1]:1", NULL, "[2001:db8::1]:1");
+    expect_endpoint("https://etcd-1:1", &(struct tls_files){.is_insecure = true}, "etcd-1:1");
+}
+
+/* Makes the first member fail while it is in use, long after it last had a leader. */
+static void expect_backoff(struct etcd_client *c, uint32_t max_ms)
+{
+    struct etcd_endpoint *member = &c->endpoints[0];
+    uint64_t before_ms = clock_mono_ms();
+    c->current = member;
+    member->healthy_ms = before_ms - 60000;
+    etcd_endpoint_failed(member, "no leader");
+    assert_in_range(member->retry_ms, before_ms + max_ms / 2, clock_mono_ms() + max_ms);
+}
+
+static void backoff_doubles_until_the_member_succeeds(void **state)
+{
+    static const char *const endpoints[] = {"127.0.0.1:1", "127.0.0.1:2"};
+    static const uint32_t limits_ms[] = {100, 200, 400, 800, 1600, 2000, 2000};
+    const struct etcd_client_options o = {.loop = loop, .endpoints = endpoints, .n_endpoints = 2, .seed = 1};
+    struct etcd *client;
+    assert_int_equal(etcd_client_new(&o, &client, NULL), 0);
+    struct etcd_client *c = (struct etcd_client *)client;
+    for (size_t i = 0; i < sizeof(limits_ms) / sizeof(limits_ms[0]); i++)
+        expect_backoff(c, limits_ms[i]);
+    etcd_endpoint_succeeded(&c->endpoints[0]);
+    expect_backoff(c, 100);
+    etcd_client_free(client);
 }
 
 static void timeout_reports_connection_error(void **state)
@@ -284,9 +326,14 @@ static void denied_status_falls_back_to_alarms(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(endpoint_syntax_is_validated),       cmocka_unit_test(timeout_reports_connection_error),
-        cmocka_unit_test(status_names_unreachable_member),    cmocka_unit_test(free_does_not_run_callbacks),
-        cmocka_unit_test(allocation_failure_is_reported),     cmocka_unit_test(watch_skips_duplicate_revisions),
+        cmocka_unit_test(endpoint_is_named_by_host_and_port),
+        cmocka_unit_test(backoff_doubles_until_the_member_succeeds),
+        cmocka_unit_test(endpoint_syntax_is_validated),
+        cmocka_unit_test(timeout_reports_connection_error),
+        cmocka_unit_test(status_names_unreachable_member),
+        cmocka_unit_test(free_does_not_run_callbacks),
+        cmocka_unit_test(allocation_failure_is_reported),
+        cmocka_unit_test(watch_skips_duplicate_revisions),
         cmocka_unit_test(denied_status_falls_back_to_alarms),
     };
     loop = ev_loop_new(0);

@@ -2,12 +2,15 @@ unit_tests += \
 	tests/unit/platform/net/test_acl \
 	tests/unit/platform/net/test_admission \
 	tests/unit/platform/net/test_curl_loop \
+	tests/unit/platform/net/test_dial \
 	tests/unit/platform/net/test_name_servers \
 	tests/unit/platform/net/test_grpc \
 	tests/unit/platform/net/test_hostnet
 
 tests_unit_platform_net_test_acl_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_platform_net_test_admission_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_platform_net_test_dial_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_platform_net_test_dial_LDFLAGS = -Wl,--wrap=getaddrinfo,--wrap=socket,--wrap=connect
 tests_unit_platform_net_test_grpc_SOURCES = tests/unit/platform/net/test_grpc.c $(grpc_target) $(heap)
 tests_unit_platform_net_test_grpc_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_platform_net_test_grpc_LDFLAGS = $(WRAP_HEAP)
