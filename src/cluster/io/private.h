@@ -26,8 +26,6 @@ struct outage_reporter {
      * the current search, and those of the node that is being probed. */
     uint64_t own, covered, probed;
     uint64_t probe_ms;              /* Earliest time of the next probe, on the monotonic clock. */
-    uint64_t members_ms;            /* Until then, the errors of etcd members may date from an outage or a removal. */
-    unsigned n_forgotten;           /* The number of forgotten nodes at the last check. */
     char after[HOST_NAME_SIZE + 1]; /* Sort key of the last node probed. The search continues after it. */
 };
 
@@ -70,6 +68,8 @@ struct local_node {
     enum answer_db_view view;
     bool is_stale, is_leaving;
     struct outage_reporter reporter;
+    uint64_t members_ms;  /* Until then, the errors of etcd members may date from an outage or a removal. */
+    unsigned n_forgotten; /* The number of forgotten nodes at the last self-check. */
     struct local_snapshot snapshot;
     struct buf own_addresses; /* See publish_nodes. */
     bool has_new_addresses;   /* The registry has yet to learn of a change of own_addresses. */

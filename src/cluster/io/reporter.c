@@ -155,7 +155,7 @@ static void check_members(struct local_node *n)
                  member.endpoint, member.error);
         condition.reason = reason;
     }
-    bool may_be_expected = condition.reason != NULL && n->time->mono_ms < n->reporter.members_ms;
+    bool may_be_expected = condition.reason != NULL && n->time->mono_ms < n->members_ms;
     if (has_working && !may_be_expected)
         alerting_report(n->late.alerting, &condition);
 }
@@ -215,9 +215,9 @@ static void check_nodes(struct local_node *n)
         n_forgotten++;
     }
     /* The node's etcd member may go too. A new process may have read its endpoints just before that. */
-    if (n_forgotten > n->reporter.n_forgotten)
-        n->reporter.members_ms = n->time->mono_ms + REFRESH_MS;
-    n->reporter.n_forgotten = n_forgotten;
+    if (n_forgotten > n->n_forgotten)
+        n->members_ms = n->time->mono_ms + REFRESH_MS;
+    n->n_forgotten = n_forgotten;
 }
 
 const char *node_outage_reason(const struct cluster_status *status)
@@ -233,7 +233,7 @@ void node_self_check(struct local_node *n)
     cluster_status(n->cluster, &status);
     check_partition(n, &status);
     if (status.is_stale || status.is_full) {
-        n->reporter.members_ms = MAX(n->reporter.members_ms, n->time->mono_ms + MEMBER_POLL_MS);
+        n->members_ms = MAX(n->members_ms, n->time->mono_ms + MEMBER_POLL_MS);
         report_outage(n, &status);
         return;
     }
