@@ -280,6 +280,7 @@ def test_container_without_an_address_is_probed_through_the_proxy(host):
 
     host.start_agent()
     sometimes(waits_for_the_container)  # A proxy that is slow to close looks like an open port.
+    assert host.log_lines("container_unreachable") == []
 
 
 def test_signals_and_exits_do_not_wait_for_an_inspection(host):

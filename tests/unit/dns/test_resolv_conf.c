@@ -41,6 +41,14 @@ static void the_default_server_is_localhost(void **state)
     assert_string_equal(read_conf("").search, " ");
 }
 
+static void any_comment_may_name_an_owner(void **state)
+{
+    struct resolv_conf r = read_conf("# the lines that rollcall resolver maintains\n# by NetworkManager\n; other\n");
+    assert_true(r.is_from_rollcall);
+    assert_true(r.is_from_networkmanager);
+    assert_false(read_conf("# by NetworkManager\n").is_from_rollcall);
+}
+
 static void indented_keywords_are_ignored(void **state)
 {
     struct resolv_conf r = read_conf(" nameserver 10.0.0.1\n\tsearch a\n options ndots:3\nnameserver 10.0.0.2\n");
@@ -76,9 +84,13 @@ static void excess_servers_are_ignored(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(the_last_search_applies),          cmocka_unit_test(the_default_server_is_localhost),
-        cmocka_unit_test(indented_keywords_are_ignored),    cmocka_unit_test(keywords_without_a_value_are_ignored),
-        cmocka_unit_test(only_ipv6_addresses_have_a_scope), cmocka_unit_test(excess_servers_are_ignored),
+        cmocka_unit_test(the_last_search_applies),
+        cmocka_unit_test(the_default_server_is_localhost),
+        cmocka_unit_test(any_comment_may_name_an_owner),
+        cmocka_unit_test(indented_keywords_are_ignored),
+        cmocka_unit_test(keywords_without_a_value_are_ignored),
+        cmocka_unit_test(only_ipv6_addresses_have_a_scope),
+        cmocka_unit_test(excess_servers_are_ignored),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

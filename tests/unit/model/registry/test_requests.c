@@ -246,7 +246,7 @@ static void id_without_a_holder_may_be_taken_back_only_once_it_is_lost(void **st
     assert_replaced_client_gets(ERR_NOLEASE);
 }
 
-static void holder_of_a_removed_instance_is_told_to_register_again(void **state)
+static void holder_of_a_removed_instance_must_register_again(void **state)
 {
     join_cluster();
     assert_output("renew web a holder=h", "register again");
@@ -640,7 +640,7 @@ int main(void)
         TEST(imported_instance_may_have_any_lease),
         TEST(id_may_be_taken_back_from_a_holder_that_is_stopping_or_overdue),
         TEST(id_without_a_holder_may_be_taken_back_only_once_it_is_lost),
-        TEST(holder_of_a_removed_instance_is_told_to_register_again),
+        TEST(holder_of_a_removed_instance_must_register_again),
         TEST(restart_ends_the_drain_of_a_static_instance_that_a_client_repeats),
         TEST(last_instance_waits_for_its_clients_if_they_can_fail_over),
         TEST(report_keeps_the_drain),

@@ -135,7 +135,7 @@ static void test_addresses(void **state)
     }
 }
 
-static void test_ip_addresses_are_told_from_names(void **state)
+static void test_ip_addresses_differ_from_names(void **state)
 {
     assert_true(address_is_ip("10.0.0.1"));
     assert_true(address_is_ip("10.0.0.1,2001:db8::1"));
@@ -686,7 +686,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_defaults),
         cmocka_unit_test(test_addresses),
-        cmocka_unit_test(test_ip_addresses_are_told_from_names),
+        cmocka_unit_test(test_ip_addresses_differ_from_names),
         cmocka_unit_test(test_source_origin),
         cmocka_unit_test(test_numbers),
         cmocka_unit_test(test_ids),

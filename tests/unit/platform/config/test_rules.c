@@ -259,6 +259,15 @@ static void two_virtual_addresses_of_a_name_and_family_are_halves(void **state)
     config_free(c);
 }
 
+static void any_virtual_address_is_part_of_the_policy(void **state)
+{
+    struct config *c = config_accept("[service a]\nvirtual = 198.18.0.1:80, 198.18.0.3:80\n");
+    struct config *moved = config_accept("[service a]\nvirtual = 198.18.0.2:80, 198.18.0.3:80\n");
+    assert_int_not_equal(c->services[0].policy.virtual_hash, moved->services[0].policy.virtual_hash);
+    config_free(c);
+    config_free(moved);
+}
+
 static void virtual_addresses_must_be_consistent(void **state)
 {
     config_reject("[service a]\nvirtual = 198.18.0.1:80, [fd00::1]:81\n",
@@ -312,6 +321,7 @@ int main(void)
         cmocka_unit_test(ttl_must_not_be_below_ttl_min),
         cmocka_unit_test(script_check_requires_script_section),
         cmocka_unit_test(two_virtual_addresses_of_a_name_and_family_are_halves),
+        cmocka_unit_test(any_virtual_address_is_part_of_the_policy),
         cmocka_unit_test(virtual_addresses_must_be_consistent),
         cmocka_unit_test(host_is_a_name_or_an_address_with_an_optional_port),
     };
