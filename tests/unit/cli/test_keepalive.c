@@ -1,4 +1,4 @@
-/* Tests what `run` and `register --keep` retry, print and tell systemd, on a virtual network. */
+/* Tests what `run` and `register --keep` retry, print and report to systemd, on a virtual network. */
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -288,7 +288,7 @@ static void new_address_replaces_the_instance(void **state)
 
 /* ── stopping ── */
 
-static void drain_tells_when_it_is_safe_to_stop_and_ends_the_renewals(void **state)
+static void drain_reports_when_it_is_safe_to_stop_and_ends_the_renewals(void **state)
 {
     assert_step(CLI_OK, REGISTER, "");
     assert_step(CLI_OK, RENEW, "");
@@ -350,7 +350,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(later_errors_are_retried_on_a_new_connection, set_up, tear_down),
         cmocka_unit_test_setup_teardown(superseded_client_keeps_asking_while_it_is_connected, set_up, tear_down),
         cmocka_unit_test_setup_teardown(new_address_replaces_the_instance, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(drain_tells_when_it_is_safe_to_stop_and_ends_the_renewals, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(drain_reports_when_it_is_safe_to_stop_and_ends_the_renewals, set_up, tear_down),
         cmocka_unit_test_setup_teardown(end_deregisters_and_disconnects, set_up, tear_down),
         cmocka_unit_test_setup_teardown(each_failure_to_stop_prints_its_own_reason, set_up, tear_down),
     };

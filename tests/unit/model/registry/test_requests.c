@@ -1,5 +1,5 @@
 /* Tests requests whose effects the transcripts in tests/sim/registry do not show: who is recorded as their author, what
- * a replaced client is told, what a paused node remembers, and how the holders of a tag affect each other. */
+ * a replaced client receives, what a paused node keeps, and how the holders of a tag affect each other. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
