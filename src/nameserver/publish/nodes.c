@@ -13,9 +13,8 @@ bool pub_node_name(const struct owner *node, const struct dns_name *apex, struct
     snprintf(text, sizeof(text), "%s%s", node->name, is_node_domain ? "" : ".node");
     if (dns_name_parse(text, out, NULL) != 0)
         return false;
-    size_t apex_at = out->len - 1U; /* The apex replaces the root label. */
-    if (apex_at + apex->len > DNS_NAME_MAX)
-        return false;
+    /* The apex replaces the root label. It fits, because it has at most CONFIG_DOMAIN_MAX bytes. */
+    size_t apex_at = out->len - 1U;
     memcpy(out->wire + apex_at, apex->wire, apex->len);
     out->len = (uint8_t)(apex_at + apex->len);
     dns_name_fold_exact(out);

@@ -20,7 +20,7 @@
 struct publisher;
 
 struct publish_domain {
-    struct dns_name apex;    /* In lower case. */
+    struct dns_name apex;    /* In lower case; at most CONFIG_DOMAIN_MAX bytes. */
     const struct zone *zone; /* Borrowed until the next publish_configure; NULL without a zone file. */
 };
 
