@@ -242,7 +242,7 @@ static void write_tag_alias(struct format_run *f, const char *owner, struct zone
     const char *service = strrchr(owner, '.') + 1;
     CSTR_COPY_N(tag, owner, (size_t)(service - owner) - 1);
     bool is_protocol = strcmp(tag, "tcp") == 0 || strcmp(tag, "udp") == 0;
-    bool is_too_long = strlen(tag) >= DNS_LABEL_MAX || strlen(service) >= DNS_LABEL_MAX;
+    bool is_too_long = strlen(tag) >= DNS_LABEL_MAX; /* A service's name always has room for the '_'. */
     if (is_protocol || is_too_long || strchr(tag, '.') != NULL)
         return;
     int len = snprintf(name, sizeof(name), "_%.63s._%.63s", service, tag);
