@@ -50,25 +50,26 @@ char *clock_format(uint64_t wall_us, enum clock_form form, char out[CLOCK_TEXT_M
 
 double clock_parse_iso(const char *text)
 {
-    int year, month, day, hour, minute, zone_hours, zone_minutes;
+    int year, minute, zone_hours = 0, zone_minutes = 0;
+    unsigned month, day, hour; /* A negative number becomes too large. */
     double seconds;
     char zone_sign;
-    int n_fields = sscanf(text, "%4d-%2d-%2dT%2d:%2d:%lf%c%2d:%2d", &year, &month, &day, &hour, &minute, &seconds,
+    int n_fields = sscanf(text, "%4d-%2u-%2uT%2u:%2d:%lf%c%2d:%2d", &year, &month, &day, &hour, &minute, &seconds,
                           &zone_sign, &zone_hours, &zone_minutes);
     bool is_utc = n_fields == 7 && zone_sign == 'Z';
     bool has_offset = n_fields == 9;
     if (!is_utc && !has_offset)
         return 0;
-    if (year < 1970 || month < 1 || month > 12)
+    if (year < 1970 || month < 1 || month > 12 || hour > 23)
+        return 0;
+    if (day < 1 || day > days_in_month(year, month - 1))
         return 0;
 
     double days = day - 1;
-    unsigned n_months = (unsigned)(12 * (year - 1970) + month - 1);
+    unsigned n_months = 12 * (year - 1970) + month - 1;
     for (unsigned i = 0; i < n_months; i++)
         days += days_in_month(1970 + i / 12, i % 12);
     double local_s = DAY_S * days + 3600 * hour + 60 * minute + seconds;
-    if (is_utc)
-        return local_s;
     int offset_s = 3600 * zone_hours + 60 * zone_minutes;
     return zone_sign == '-' ? local_s + offset_s : local_s - offset_s;
 }

@@ -42,7 +42,7 @@ enum clock_form {
 /* Formats microseconds since 1970 as UTC. Returns `out`. */
 char *clock_format(uint64_t wall_us, enum clock_form form, char out[CLOCK_TEXT_MAX]);
 /* Parses a time of RFC 3339, such as "2026-01-31T23:59:59.25+01:00". Returns Unix time in seconds, or 0 if the text is
- * malformed or the year is before 1970. */
+ * malformed, the month, day or hour does not exist, or the year is before 1970. */
 double clock_parse_iso(const char *text);
 
 /* The clock for lease deadlines. It follows the monotonic clock but advances by at most LEASE_CLOCK_STEP_MS at a time,
