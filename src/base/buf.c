@@ -125,11 +125,11 @@ const char *buf_cstr(struct buf *b)
     return (const char *)b->data;
 }
 
-/* Returns the JSON escape sequence for the code point `c` (RFC 8259 section 7), or NULL if it needs none. DEL and the
- * C1 controls are escaped too, because a terminal may obey them. */
-static const char *json_escape(uint8_t c, char out[8])
+/* Returns the JSON escape sequence for a valid character of `len` bytes (RFC 8259 section 7), or NULL if it needs none.
+ * All control characters are escaped, because a terminal may obey them. */
+static const char *json_escape(const uint8_t *c, size_t len, char out[8])
 {
-    switch (c) {
+    switch (c[0]) {
     case '"':
         return "\\\"";
     case '\\':
@@ -141,9 +141,9 @@ static const char *json_escape(uint8_t c, char out[8])
     case '\t':
         return "\\t";
     default:
-        if ((c >= 0x20 && c < 0x7f) || c >= 0xa0)
+        if (!utf8_is_control(c, len))
             return NULL;
-        snprintf(out, 8, "\\u%04x", c);
+        snprintf(out, 8, "\\u%04x", (uint16_t)utf8_code_point(c, len));
         return out;
     }
 }
@@ -174,8 +174,7 @@ void buf_json_string(struct buf *b, const char *s, size_t len)
             n = 1;
             continue;
         }
-        bool is_below_u00c0 = n == 1 || p[i] == 0xc2; /* The last byte is then the code point. */
-        const char *escaped = is_below_u00c0 ? json_escape(p[i + n - 1], hex) : NULL;
+        const char *escaped = json_escape(p + i, n, hex);
         if (escaped != NULL)
             buf_puts(b, escaped);
         else

@@ -4,12 +4,20 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
+
+#include "base/text/utf8.h"
 
 static void replace_control_chars(char *text)
 {
-    for (unsigned char *p = (unsigned char *)text; *p != '\0'; p++)
-        if (*p < 0x20 || *p == 0x7f)
-            *p = '?';
+    uint8_t *at = (uint8_t *)text;
+    const uint8_t *end = at + strlen(text);
+    while (at < end) {
+        size_t len = utf8_char_len(at, (size_t)(end - at));
+        if (len > 0 && utf8_is_control(at, len))
+            memset(at, '?', len);
+        at += len > 0 ? len : 1;
+    }
 }
 
 int err_set(struct err *e, int code, const char *fmt, ...)

@@ -178,14 +178,13 @@ static const char *quoted_char(const uint8_t *s, size_t len, bool is_json, size_
 {
     *n = utf8_char_len(s, len);
     bool is_invalid = *n == 0;
-    bool is_c0 = s[0] < 0x20 || s[0] == 0x7f;
-    bool is_c1 = *n == 2 && s[0] == 0xc2 && s[1] < 0xa0;
+    bool is_control = !is_invalid && utf8_is_control(s, *n);
     if (is_json && is_invalid) {
         *n = 1;
         strcpy(out, "\\ufffd");
-    } else if (is_json && (is_c0 || is_c1)) {
-        snprintf(out, 8, "\\u%04x", s[*n - 1]); /* For these, the last byte is the code point. */
-    } else if (is_invalid || is_c0 || is_c1) {
+    } else if (is_json && is_control) {
+        snprintf(out, 8, "\\u%04x", (uint16_t)utf8_code_point(s, *n));
+    } else if (is_invalid || is_control) {
         *n = 1;
         snprintf(out, 8, "\\x%02x", s[0]);
     } else if (s[0] == '"' || s[0] == '\\') {

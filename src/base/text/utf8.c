@@ -32,3 +32,25 @@ size_t utf8_char_len(const uint8_t *s, size_t len)
     }
     return 0;
 }
+
+uint32_t utf8_code_point(const uint8_t *s, size_t len)
+{
+    if (len == 1)
+        return s[0];
+    uint32_t point = s[0] & (0x7fU >> len);
+    for (size_t k = 1; k < len; k++)
+        point = point << 6 | (s[k] & 0x3fU);
+    return point;
+}
+
+bool utf8_is_control(const uint8_t *s, size_t len)
+{
+    static const struct {
+        uint32_t first, last;
+    } ranges[] = {{0, 0x1f}, {0x7f, 0x9f}, {0x61c, 0x61c}, {0x200e, 0x200f}, {0x2028, 0x202e}, {0x2066, 0x2069}};
+    uint32_t point = utf8_code_point(s, len);
+    for (size_t i = 0; i < ARRAY_LEN(ranges) && point >= ranges[i].first; i++)
+        if (point <= ranges[i].last)
+            return true;
+    return false;
+}

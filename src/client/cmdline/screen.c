@@ -49,21 +49,13 @@ const char *screen_color(const char *word)
     return "";
 }
 
-/* Returns true for a C0 or C1 control character or DEL. `len` is the length of the character in UTF-8. */
-static bool is_control(const uint8_t *character, size_t len)
-{
-    if (len == 2)
-        return character[0] == 0xc2 && character[1] < 0xa0;
-    return character[0] < ' ' || character[0] == 0x7f;
-}
-
 void screen_text(struct buf *out, const char *text)
 {
     const uint8_t *at = (const uint8_t *)text;
     const uint8_t *end = at + strlen(text);
     while (at < end) {
         size_t len = utf8_char_len(at, (size_t)(end - at));
-        if (len == 0 || is_control(at, len))
+        if (len == 0 || utf8_is_control(at, len))
             buf_putc(out, '?');
         else
             buf_append(out, at, len);

@@ -224,18 +224,6 @@ char *notify_summary(const struct notify_message *m, char out[NOTIFY_SUMMARY_MAX
 
 /* ── message body ── */
 
-/* Returns true if the valid UTF-8 character of `len` bytes could break a line or control a terminal. */
-static bool is_control(const uint8_t *c, size_t len)
-{
-    if (len == 1) /* C0 controls and DEL */
-        return c[0] < ' ' || c[0] == 0x7f;
-    if (len == 2) /* C1 controls, U+0080 to U+009F */
-        return c[0] == 0xc2 && c[1] < 0xa0;
-    if (len == 3 && c[0] == 0xe2 && c[1] == 0x80) /* line separators and bidirectional controls, U+2028 to U+202E */
-        return c[2] >= 0xa8 && c[2] <= 0xae;
-    return false;
-}
-
 /* Appends untrusted text as one line of valid UTF-8, replacing control characters. */
 static void put_sanitized(struct buf *out, const char *text)
 {
@@ -248,7 +236,7 @@ static void put_sanitized(struct buf *out, const char *text)
             len = 1;
         } else if (*at == '\n' || *at == '\t') {
             buf_putc(out, ' ');
-        } else if (is_control(at, len)) {
+        } else if (utf8_is_control(at, len)) {
             buf_putc(out, '?');
         } else {
             buf_append(out, at, len);

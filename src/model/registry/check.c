@@ -128,11 +128,7 @@ bool check_has_failed_fast(const struct check_state *c, const struct check_spec 
 /* Returns whether the `len` bytes of one UTF-8 character are a control character other than newline and tab. */
 static bool is_control_char(const uint8_t *bytes, size_t len)
 {
-    if (len == 2) /* Terminals also obey the C1 controls, U+0080 to U+009F. */
-        return bytes[0] == 0xc2 && bytes[1] < 0xa0;
-    if (bytes[0] == '\n' || bytes[0] == '\t')
-        return false;
-    return bytes[0] < ' ' || bytes[0] == 0x7f;
+    return bytes[0] != '\n' && bytes[0] != '\t' && utf8_is_control(bytes, len);
 }
 
 /* Copies the characters of `text` that fit, with '?' for each control character and each byte that is not UTF-8.
