@@ -199,13 +199,18 @@ revoke_outdated_tokens() {
 
 # Names the credentials that only the operator can replace, including a new token that a thief has given another secret.
 describe_other_secrets() {
-    local tokens words secrets
+    local tokens words secrets grants
     tokens=$(list_tokens | while read -r -a words; do
         is_token as_admin "$issued/${words[0]}.token" "${words[@]}" </dev/null || echo "${words[0]}"
     done | xargs)
     secrets=$(as_admin config show 2>/dev/null | awk '
         /^\[/ { section = $0 }
         section ~ /^\[notify / && $1 ~ /^(url|password|secret)/ { print "  " section, $1 }')
+    grants=$(as_admin config show --json 2>/dev/null | jq -r '.options[]?
+        | select(.source == "shared" and .value != "" and (.key | test("^(anonymous|import|domain|virtual|url|server)$")))
+        | "  [\(.section)] \(.key) = \(.value) (by \(.author // "an unknown author"))"')
+    [ -z "$grants" ] || say "These shared settings give access or direct traffic, so check that they are yours:
+$grants"
     [ -z "$tokens" ] || say "If a lost host knew or may have created one of these other tokens, revoke it: $tokens"
     [ -z "$secrets" ] || say "A lost server or node knew these secrets, so change them:
 $secrets"

@@ -138,6 +138,19 @@ void cli_fetch_optional(const struct cli *cli, const char *command, const char *
     client_close(&c);
 }
 
+void cli_connect_as_operator(struct cli *cli)
+{
+    struct client_options on_socket = cli->client;
+    struct reply reply;
+    if (cli->client.password_file != NULL || !client_use_default_socket(&on_socket))
+        return;
+    /* The socket may belong to another server, so it is not used without need. */
+    cli_fetch_optional(cli, "SHARED", "SECRETS", &reply);
+    if (reply_is_error(&reply, "NOPERM"))
+        cli->client = on_socket;
+    reply_fini(&reply);
+}
+
 int cli_print_reply(const struct cli *cli, const struct reply *r,
                     void (*write_text)(const struct reply *r, struct buf *out))
 {

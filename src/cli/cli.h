@@ -24,6 +24,10 @@ int cli_expect(struct reply *r, enum reply_type type, size_t n);
 /* Frees a reply whose form is wrong, prints an error and returns the exit status. */
 int cli_unexpected_reply(struct reply *r);
 
+/* Prepares a command that needs RIGHT_OPERATOR. If the server refuses that at the default address, switches to its Unix
+ * socket, where a member of its group can succeed. */
+void cli_connect_as_operator(struct cli *cli);
+
 /* Prints a reply as one line of JSON with --json, and otherwise as the text that `write_text` appends. */
 int cli_print_reply(const struct cli *cli, const struct reply *r,
                     void (*write_text)(const struct reply *r, struct buf *out));

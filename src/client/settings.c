@@ -178,3 +178,11 @@ void client_settings_reload(struct client_settings *s, struct client_options *o)
     apply(s, o, client_config(config));
     config_free(config);
 }
+
+bool client_use_default_socket(struct client_options *o)
+{
+    if (strcmp(o->server, CLIENT_DEFAULT_SERVER) != 0 || access(CLIENT_DEFAULT_SOCKET, W_OK) != 0)
+        return false;
+    o->server = "unix:" CLIENT_DEFAULT_SOCKET;
+    return true;
+}

@@ -39,4 +39,8 @@ void client_settings_reload(struct client_settings *s, struct client_options *o)
 /* Returns what has selected the servers: a file, "--server", "ROLLCALL_SERVER" or "default". */
 const char *client_settings_server_origin(const struct client_settings *s, const struct client_options *o);
 
+/* Replaces the default address by the default Unix socket, on which the server can see the user's groups. Returns false
+ * if `o` has another address, or the user cannot open that socket. */
+bool client_use_default_socket(struct client_options *o);
+
 #endif

@@ -82,6 +82,12 @@ static void each_client(void *arg, access_client_fn *visit, void *visit_arg)
     modules_each_client(&((struct server *)arg)->modules, visit, visit_arg);
 }
 
+static bool is_operator(void *arg, int fd)
+{
+    const struct server *s = arg;
+    return peer_is_operator(fd, &s->operators);
+}
+
 struct daemon_callbacks server_callbacks(struct server *s)
 {
     return (struct daemon_callbacks){
@@ -91,6 +97,7 @@ struct daemon_callbacks server_callbacks(struct server *s)
         .collect = server_collect,
         .not_ready = not_ready,
         .each_client = each_client,
+        .operators = {.is_operator = is_operator, .arg = s},
     };
 }
 
@@ -229,10 +236,10 @@ static bool lookup_quota(void *arg, const char *token, struct quota *out)
     return access_quota(s->tokens.current, token, out);
 }
 
-static bool may_write(void *arg, const char *token, const char *service)
+static bool may_write(void *arg, const struct registrant *registrant, const char *service)
 {
     const struct server *s = arg;
-    return access_name_may_write(s->tokens.current, token, service);
+    return access_may_still_write(s->tokens.current, registrant, service);
 }
 
 /* Creates the components that do no I/O. server_free frees them, also after a failure. */
@@ -468,6 +475,7 @@ int server_start(struct server *s, const struct config_source *src, struct input
         .n_workers = count_workers(in->config),
         .upgrade_in.fd = -1,
         .reload_client = -1,
+        .operators.group = PEER_NO_GROUP,
         .node.role = &standalone_role,
         .started_ms = clock_mono_ms(),
     };

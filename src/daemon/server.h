@@ -16,6 +16,7 @@
 #include "daemon/upgrade/new_process.h"
 #include "daemon/upgrade/old_process.h"
 #include "platform/net/hostnet/module.h"
+#include "platform/net/peer_user.h"
 #include "platform/net/sockets.h"
 
 struct server_tokens {
@@ -35,6 +36,7 @@ struct server {
     struct inputs *at_workers;   /* what the modules of MODULE_STAGE_DNS started with; kept like `initial` */
     struct shared_state shared;
     struct server_tokens tokens;
+    struct peer_operators operators;
     struct sockets sockets;
     struct listen_watch listen_watch; /* which addresses of `sockets` the host lacks */
     unsigned n_workers;

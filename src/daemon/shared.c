@@ -25,8 +25,10 @@ int shared_text_new(const struct config_schema *schema, const struct registry_se
     int rc = shared_config_decode(setting, &t->version, e);
     if (rc == 0)
         rc = shared_read(schema, &layer, &t->ini, e);
+    if (rc == 0 && shared_read_authors(t->ini, t->text) != 0)
+        rc = err_set_code(e, ERR_NOMEM);
     if (rc != 0) {
-        free(t);
+        shared_text_free(t);
         return rc;
     }
     *out = t;
@@ -233,7 +235,7 @@ static int check_anonymous(const struct config *current, const struct config *ne
         shared_decides(next, &access_section, "anonymous") && !shared_decides(current, &access_section, "anonymous");
     if (!is_newly_shared && strcmp(cstr_or_empty(current->access.anonymous), rights) == 0)
         return 0;
-    if (!q->has_token)
+    if (q->token == NULL)
         return ini_error(section, "anonymous", e,
                          "changing these rights requires an admin token, or they could lock you out; see `rollcall "
                          "token create`");
@@ -293,7 +295,7 @@ static void write_stored_form(const struct ini_file *ini, struct shared_version 
     buf_reset(out);
     buf_printf(out, SHARED_CONFIG_HEADER "%" PRIu64 SHARED_CONFIG_TIME "%" PRIu64 "\n", version.number,
                version.time_us);
-    shared_write(ini, true, out);
+    shared_write(ini, SHARED_FORM_STORED, out);
 }
 
 /* Writes the stored form of the proposal to s->shared.prepared. It keeps the version if nothing changes. */
@@ -332,6 +334,8 @@ static int propose(struct server *s, const struct shared_request *q, struct prop
         rc = err_set(e, ERR_BADARG, "%s has no settings; use --force to remove all shared settings", q->layer.label);
     if (rc == 0)
         rc = shared_keep_secrets(p->ini, ini_of(p->published), e);
+    if (rc == 0 && shared_set_authors(p->ini, ini_of(p->published), q->token) != 0)
+        rc = err_set_code(e, ERR_NOMEM);
     if (rc == 0)
         rc = check_rights_syntax(p->ini, e);
     if (rc == 0)
@@ -395,7 +399,7 @@ static int show(void *arg, bool has_secrets, struct writer *w, struct err *e)
     struct buf text = {0};
     if (published != NULL) {
         buf_printf(&text, SHARED_CONFIG_HEADER "%" PRIu64 "\n", version.number);
-        shared_write(published->ini, has_secrets, &text);
+        shared_write(published->ini, has_secrets ? SHARED_FORM_SECRETS : SHARED_FORM_REDACTED, &text);
     }
     const char *contents = buf_cstr(&text);
     if (text.failed)

@@ -8,6 +8,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <grp.h>
 #include <limits.h>
 #include <string.h>
 #include <unistd.h>
@@ -98,6 +99,9 @@ static int build(const struct server *s, struct access_tokens **out)
 
 int server_tokens_start(struct server *s)
 {
+    const struct group *group = getgrnam(OPERATOR_GROUP); /* This may block, so it is not repeated. */
+    if (group != NULL)
+        s->operators.group = group->gr_gid;
     s->tokens.has_had_stored = has_marker(s);
     s->tokens.is_outdated = true;
     server_tokens_update(s);

@@ -18,7 +18,7 @@ static void load_as_shared(const struct config_layer *layer)
     if (shared_read(&daemon_schema, layer, &shared, &e) != 0)
         return;
     buf_init(&text, 0);
-    shared_write(shared, false, &text);
+    shared_write(shared, SHARED_FORM_REDACTED, &text);
     if (config_parse("", 0, "local", &(struct config_source){.schema = &daemon_schema, .shared = shared}, &c, &e) == 0)
         must(c->n_scripts == 0 && c->dns.zone_files[0] == NULL);
     config_free(c);

@@ -198,6 +198,12 @@ def old_release():
 
 
 @pytest.fixture
+def release_1_1(old_release):
+    """The directory with the programs of 1.1.0."""
+    return os.path.join(old_release, "1.1.0")
+
+
+@pytest.fixture
 def server(request):
     """Starts servers for one test."""
     yield from server_factory(request.node)

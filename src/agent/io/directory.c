@@ -236,6 +236,7 @@ static int load(struct directory *d, struct agent_file *file, const char *dir, c
     } else if (is_parsed) {
         set_refused(file, content);
     } else {
+        services_file_conceal(f, e);
         service_file_fini(&content);
     }
     buf_fini(&warnings);

@@ -103,7 +103,7 @@ static void write_attributes(struct writer *w, const struct render_context *cont
             write_ports(w, spec);
         else if (id == ATTRIBUTE_SOURCE)
             writer_text(w, "source", registry_source(context->registry, i, source));
-        else if (id != ATTRIBUTE_CHECK)
+        else if (id != ATTRIBUTE_CHECK && !attribute_table[id].is_hidden)
             attribute_write(w, spec, id);
     if (spec->n_check_tags > 0)
         write_check_tags(w, spec);

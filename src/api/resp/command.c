@@ -59,7 +59,7 @@ static const struct command table[] = {
     {"NODES", 1, 1, RIGHT_ANY, COMMAND_READS, "", "lists the nodes of the cluster", command_nodes},
     {"ZONE", 2, 3, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<domain> [<cursor>]",
      "lists the static records of a domain", command_zone},
-    {"FORGET", 2, 2, RIGHT_ADMIN, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<node>",
+    {"FORGET", 2, 2, RIGHT_OPERATOR, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<node>",
      "declares that a node is gone on purpose; returns 1 if it is still live, otherwise 0", command_forget},
     {"WATCH", 1, 5, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
      "[<service>|*] [EVENTS|AUDIT] [FROM revision]",
@@ -85,13 +85,14 @@ static const struct command table[] = {
     {"SILENCE", 1, 4, RIGHT_CUSTOM, 0, "[<service>|<pattern> <duration> [note]]",
      "silences a service's alerts; a duration of 0 ends the silence; without arguments, lists silences",
      command_silence},
-    {"FLUSH", 1, 2, RIGHT_ADMIN, COMMAND_READS, "[<name>]",
+    {"FLUSH", 1, 2, RIGHT_OPERATOR, COMMAND_READS, "[<name>]",
      "removes cached upstream responses: all, or those of a name and the names below it", command_flush},
     {"SHARED", 1, 5, RIGHT_ADMIN, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
      "[SECRETS | DIFF|APPLY <name> <text> [FORCE]]",
      "returns the shared settings, compares them with a text, or replaces them", command_shared},
     {"TOKEN", 2, 5, RIGHT_NONE, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
-     "LIST [HASHES|USAGE] | CREATE|REPLACE <name> <hash> <rights> | REVOKE <name> [<hash>] | REMAINS <name> | CLIENTS",
+     "LIST [HASHES|USAGE] | CREATE|REPLACE <name> <hash> <rights> | REVOKE <name> [<hash>] | REMAINS|LEASES <name> | "
+     "CLIENTS",
      "lists, creates or revokes stored tokens; CLIENTS lists those that the first token locks out", command_token},
     {"PING", 1, 2, RIGHT_ANY, 0, "[message]", "returns PONG or the message", command_ping},
     {"AUTH", 2, 3, RIGHT_NONE, COMMAND_READS, "[name] <token>", "authenticates the connection", command_auth},
@@ -262,6 +263,10 @@ bool command_authorize(struct command_call *call, enum access_right right, const
         return true;
     if (access_is_authenticated(c))
         reply_denied(call, right, service);
+    else if (call->server->tokens == NULL)
+        command_fail(call, ERR_NOPERM,
+                     "permission denied: on a server without tokens, this needs root, the server's user or the "
+                     "group " OPERATOR_GROUP " on the server's host; use sudo there, or create an admin token");
     else
         command_fail_auth(call, "authentication required: send AUTH <token>");
     return false;

@@ -58,8 +58,8 @@ struct command_tasks {
 /* The settings that a client sends with SHARED DIFF or SHARED APPLY. */
 struct shared_request {
     struct config_layer layer;
-    bool has_token; /* The client has authenticated. */
-    bool is_forced; /* They may let clients without a token write. */
+    const char *token; /* The name of the client's token, or NULL if it has presented none. */
+    bool is_forced;    /* They may let clients without a token write. */
 };
 
 /* The daemon's side of SHARED. Each function returns 0, or an error without having written anything. */

@@ -70,7 +70,6 @@ static bool set_name(struct command_call *call, const struct resp_arg *name)
 /* Writes the fields that Redis clients expect, the version of the rollcall protocol and the feature level. */
 static void hello_reply(struct command_call *call)
 {
-    const struct command_cluster *cluster = call->server->cluster;
     struct resp_backend backend;
     struct writer *w = resp_backend_init(&backend, &call->reply);
 
@@ -84,7 +83,7 @@ static void hello_reply(struct command_call *call)
     writer_open_array(w, "modules");
     writer_close_array(w);
     writer_number(w, "rollcall_protocol", PROTOCOL_VERSION);
-    writer_number(w, "feature_level", nodes_feature_level(cluster != NULL ? cluster->nodes : NULL));
+    writer_number(w, "feature_level", nodes_feature_level(command_nodes_of(call)));
     writer_close_map(w);
 }
 

@@ -23,7 +23,7 @@ enum command_outcome command_notify(struct command_call *call)
         return command_bad_arg(call, 1, "TEST");
     if (call->argc == 2)
         return command_fail(call, ERR_BADARG, "NOTIFY TEST requires the name of a [notify NAME] section");
-    return COMMAND_TEST;
+    return command_authorize(call, RIGHT_OPERATOR, NULL) ? COMMAND_TEST : COMMAND_REPLIED;
 }
 
 void command_write_test(struct resp_writer *out, const struct command_test *t)

@@ -70,4 +70,10 @@ bool command_is(const struct resp_arg *a, const char *keyword);
 /* Parses an unsigned 64-bit decimal number. Returns false if the argument is invalid or overflows. */
 bool command_parse_number(const struct resp_arg *a, uint64_t *out);
 
+/* Returns the nodes of the cluster, or NULL on a standalone server. */
+static inline const struct node_list *command_nodes_of(const struct command_call *call)
+{
+    return call->server->cluster != NULL ? call->server->cluster->nodes : NULL;
+}
+
 #endif

@@ -104,7 +104,7 @@ bool command_must_sync(const struct command *cmd, const struct command_call *cal
     const struct access_client *client = &call->client->access;
     if (call->client->is_node || !needs_current_registry(cmd, call))
         return false;
-    return client->is_operator || access_allows(client, RIGHT_ANY, NULL);
+    return client->is_privileged || access_allows(client, RIGHT_ANY, NULL);
 }
 
 enum command_outcome command_start_listing(struct command_call *call, struct listing *listing)
@@ -135,7 +135,7 @@ enum command_outcome command_list(struct command_call *call)
     if (n_args == 2) {
         if (!command_is(&call->argv[2], "SECRETS"))
             return command_bad_arg(call, 2, "SECRETS or CONSISTENT");
-        if (!command_authorize(call, RIGHT_ADMIN, NULL))
+        if (!command_authorize(call, RIGHT_OPERATOR, NULL))
             return COMMAND_REPLIED;
         context.wants_secrets = true;
     }

@@ -49,10 +49,8 @@ enum command_outcome command_shared(struct command_call *call)
         return command_fail(call, ERR_UNAVAILABLE, "shared settings are not available on this server");
     if (call->argc == 1)
         return show(call, false);
-    if (access_is_unchecked_remote(&call->client->access)) /* Shared checks and notifiers have an admin's reach. */
-        return command_fail(call, ERR_NOPERM,
-                            "on a server without tokens, only a local client may change the shared settings or read "
-                            "their secrets");
+    if (!command_authorize(call, RIGHT_OPERATOR, NULL)) /* DIFF too, because it tells whether a secret is right. */
+        return COMMAND_REPLIED;
     if (call->argc == 2 && command_is(&call->argv[1], "SECRETS"))
         return show(call, true);
     bool is_diff = command_is(&call->argv[1], "DIFF");
@@ -60,12 +58,13 @@ enum command_outcome command_shared(struct command_call *call)
         return command_bad_arg(call, 1, "SECRETS, or DIFF or APPLY with a name and a text");
     if (call->argc == 5 && !command_is(&call->argv[4], "FORCE"))
         return command_fail(call, ERR_BADARG, "only FORCE may follow the text"); /* It may be a misplaced secret. */
+    const struct access_client *client = &call->client->access;
     const struct resp_arg *label = &call->argv[2];
     const struct shared_request request = {
         .layer = {.label = label->len > LABEL_MAX ? label->text + label->len - LABEL_MAX : label->text,
                   .text = call->argv[3].text,
                   .len = call->argv[3].len},
-        .has_token = access_is_authenticated(&call->client->access),
+        .token = access_is_authenticated(client) ? access_name(client) : NULL,
         .is_forced = call->argc == 5,
     };
     if (is_diff)

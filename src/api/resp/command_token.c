@@ -40,6 +40,7 @@ static void write_stored(struct writer *w, const struct stored_token *t, bool sh
     writer_text(w, "rights", text);
     writer_bool(w, "revoked", t->is_revoked);
     writer_number(w, "time_us", t->time_us);
+    writer_text(w, "author", t->author[0] != '\0' ? t->author : NULL);
     if (shows_hash) {
         cstr_from_bytes(text, t->hash, TOKEN_HASH_LEN);
         writer_text(w, "hash", text);
@@ -53,6 +54,7 @@ static void write_configured(struct writer *w, const struct configured_token *t)
     writer_text(w, "rights", t->rights);
     writer_bool(w, "revoked", false);
     writer_null(w, "time_us");
+    writer_null(w, "author");
 }
 
 /* TOKEN LIST [HASHES|USAGE]: lists the stored tokens, and then this server's configured ones. Those never have a hash,
@@ -186,13 +188,16 @@ static enum command_outcome describe_clients(struct command_call *call)
 
 static enum command_outcome submit(struct command_call *call, enum token_action action)
 {
+    const struct actor *actor = &call->client->access.actor;
+    bool has_author = actor_is_named(actor) && nodes_may_use(command_nodes_of(call), FEATURE_CREDENTIAL);
     const struct token_request q = {.action = action,
                                     .name = call->argv[2].text,
                                     .hash = call->argc > 3 ? call->argv[3].text : NULL,
                                     .rights = call->argc > 4 ? call->argv[4].text : NULL,
+                                    .author = has_author ? actor->token : NULL,
                                     .wall_us = call->server->time->wall_us};
 
-    call->event = (struct event){.type = EVENT_TOKEN, .actor = &call->client->access.actor, .u.token = q};
+    call->event = (struct event){.type = EVENT_TOKEN, .actor = actor, .u.token = q};
     return COMMAND_EVENT;
 }
 
@@ -216,7 +221,7 @@ static bool is_repeated_by_operator(const struct command_call *call)
 {
     const struct stored_token *t = registry_token(call->server->registry, call->argv[2].text);
 
-    if (!call->client->access.is_operator || t == NULL || t->is_revoked)
+    if (!call->client->access.is_privileged || t == NULL || t->is_revoked)
         return false;
     const struct resp_arg *rights = &call->argv[4];
     bool has_rights = t->rights_len == rights->len && memcmp(t->rights, rights->text, rights->len) == 0;
@@ -264,8 +269,9 @@ enum command_outcome command_token(struct command_call *call)
         return COMMAND_REPLIED;
     if (command_is(&call->argv[1], "LIST"))
         return list(call);
-    if (is_form(call, "REMAINS", 3, 3))
+    if (is_form(call, "REMAINS", 3, 3) || is_form(call, "LEASES", 3, 3))
         return command_token_remains(call);
     return command_bad_arg(
-        call, 1, "LIST, CREATE name hash rights, REPLACE name hash rights, REVOKE name, REMAINS name or CLIENTS");
+        call, 1,
+        "LIST, CREATE name hash rights, REPLACE name hash rights, REVOKE name, REMAINS name, LEASES name or CLIENTS");
 }

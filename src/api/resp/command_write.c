@@ -125,16 +125,11 @@ static bool names_external_node(const struct spec_input *in)
     return false;
 }
 
-static const struct node_list *nodes_of(const struct command_call *call)
-{
-    return call->server->cluster != NULL ? call->server->cluster->nodes : NULL;
-}
-
 /* Formats the client's TOKEN@HOST, and returns `out`. */
 static const char *own_host(const struct command_call *call, char out[KEEPER_MAX + 1])
 {
     const struct access_client *client = &call->client->access;
-    const char *host = client->is_local ? nodes_own_host(nodes_of(call)) : client->address;
+    const char *host = client->is_local ? nodes_own_host(command_nodes_of(call)) : client->address;
     snprintf(out, KEEPER_MAX + 1, "%s@%s", access_name(client), host);
     return out;
 }
@@ -164,6 +159,7 @@ enum command_outcome command_register(struct command_call *call)
         return COMMAND_REPLIED;
     args.in.keeper = keeper_of(call, &args.in, keeper);
     args.in.author = access_author(&call->client->access, args.in.author, author);
+    args.in.credential = access_credential(&call->client->access);
     /* These would let a client aim checks at the loopback interface of another host, or pose as another client. */
     bool names_node = args.in.node != NULL && args.in.node[0] != '\0';
     bool names_origin = names_node || args.in.client != NULL;
@@ -222,7 +218,7 @@ enum command_outcome command_deregister(struct command_call *call)
     size_t argc = take_holder(call);
     if (argc == 4 && command_is(&call->argv[3], "RELEASE")) {
         call->event.u.deregister.ends_hold = true;
-        return command_authorize(call, RIGHT_ADMIN, NULL) ? COMMAND_EVENT : COMMAND_REPLIED;
+        return command_authorize(call, RIGHT_OPERATOR, NULL) ? COMMAND_EVENT : COMMAND_REPLIED;
     }
     bool has_crashed = argc > 3 && command_is(&call->argv[3], "CRASHED");
     if (has_crashed && argc > 4)
@@ -365,7 +361,7 @@ static const char *authorized_host(struct command_call *call)
 
     if (!(is_own && access_may_write_some(client)) && !command_authorize(call, RIGHT_WRITE, NULL))
         return NULL;
-    if (strchr(host, '@') != NULL && !nodes_may_use(nodes_of(call), FEATURE_OWN_HOST)) {
+    if (strchr(host, '@') != NULL && !nodes_may_use(command_nodes_of(call), FEATURE_OWN_HOST)) {
         command_fail(call, ERR_BADARG, OWN_HOST_TOO_NEW);
         return NULL;
     }

@@ -12,9 +12,7 @@ static int fetch(struct client *c, const char *const *argv, size_t n, struct rep
     int rc = client_call(c, argv, n, out, e);
     if (rc != 0 || out->type == REPLY_LIST)
         return rc;
-    if (reply_is_error(out, "NOPERM on a server without tokens"))
-        rc = err_set(e, ERR_NOPERM, "%s", out->text);
-    else if (out->type == REPLY_ERROR)
+    if (out->type == REPLY_ERROR)
         rc = err_set(e, reply_is_unavailable(out) ? ERR_UNAVAILABLE : ERR_NOAUTH, "%s", out->text);
     else
         rc = err_set(e, ERR_FORMAT, "unexpected reply to %s", argv[0]);
@@ -27,15 +25,9 @@ static int fetch_tokens(struct client *c, struct reply *out, struct err *e)
     return fetch(c, (const char *const[]){"TOKEN", "LIST", "HASHES"}, 3, out, e);
 }
 
-/* Gets the shared settings with their secrets. If the server denies those, gets them redacted and sets *is_redacted. */
-static int fetch_settings(struct client *c, struct reply *out, bool *is_redacted, struct err *e)
+static int fetch_settings(struct client *c, struct reply *out, struct err *e)
 {
-    const char *const argv[] = {"SHARED", "SECRETS"};
-    int rc = fetch(c, argv, 2, out, e);
-    *is_redacted = rc == ERR_NOPERM;
-    if (*is_redacted)
-        return fetch(c, argv, 1, out, e);
-    return rc;
+    return fetch(c, (const char *const[]){"SHARED", "SECRETS"}, 2, out, e);
 }
 
 /* Returns the hash of a stored token, or NULL for a configured one. */
@@ -77,15 +69,11 @@ int private_settings_save(struct client *c, struct buf *out, struct err *e)
     write_tokens(&reply, out);
     reply_fini(&reply);
 
-    bool is_redacted;
-    rc = fetch_settings(c, &reply, &is_redacted, e);
+    rc = fetch_settings(c, &reply, e);
     if (rc != 0)
         return rc;
     const char *text = reply_field_text(&reply, "text", "");
-    if (text[0] != '\0' && is_redacted) {
-        cli_fail(CLI_OK, "the backup omits the shared settings, because a server without tokens gives their "
-                         "secrets only to a local client");
-    } else if (text[0] != '\0') {
+    if (text[0] != '\0') {
         buf_puts(out, ",\n \"settings\": ");
         struct json j = json_begin(out, false);
         json_text(&j, NULL, text);
@@ -260,12 +248,16 @@ int private_settings_restore(struct private_restore *r, struct client *c)
         status = restore_tokens(r, &present);
         reply_fini(&present);
     }
-    if (status == CLI_OK && r->file->settings != NULL) {
-        bool is_redacted; /* The server then refuses to take settings too, and says why. */
-        if (fetch_settings(c, &present, &is_redacted, &e) != 0)
-            return cli_fail_err(&e);
-        status = restore_settings(r, reply_field_text(&present, "text", ""));
-        reply_fini(&present);
+    if (status != CLI_OK || r->file->settings == NULL)
+        return status;
+    int rc = fetch_settings(c, &present, &e);
+    if (rc == ERR_NOAUTH) { /* The client may still register the instances. */
+        r->n_refused++;
+        return cli_fail(CLI_OK, "the backup's shared settings are not restored: %s", e.text);
     }
+    if (rc != 0)
+        return cli_fail_err(&e);
+    status = restore_settings(r, reply_field_text(&present, "text", ""));
+    reply_fini(&present);
     return status;
 }

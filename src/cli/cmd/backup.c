@@ -90,6 +90,7 @@ int cli_cmd_backup(struct cli *cli, struct args *a)
         x.path = NULL;
     else /* block signals, which would otherwise leave a partial temporary file behind */
         cli->client.interrupt_fd = signals_block();
+    cli_connect_as_operator(cli);
     client_init(&c, &cli->client);
     int rc = client_open(&c, &e);
     if (rc == 0)

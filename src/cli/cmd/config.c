@@ -33,8 +33,8 @@ struct flags {
 
 static void write_sources(const struct reply *options, struct buf *out)
 {
-    static const char *const headers[] = {"SECTION", "OPTION", "VALUE", "SOURCE", "OVERRIDES", NULL};
-    static const char *const fields[] = {"section", "key", "value", "source", "overrides"};
+    static const char *const headers[] = {"SECTION", "OPTION", "VALUE", "SOURCE", "OVERRIDES", "AUTHOR", NULL};
+    static const char *const fields[] = {"section", "key", "value", "source", "overrides", "author"};
     struct screen_table t;
     screen_table_begin(&t, headers, false);
     for (size_t i = 0; i < options->n; i++)
@@ -284,6 +284,7 @@ static int apply_text(struct cli *cli, const char *path, const char *text, const
 {
     const char *const file[] = {path, text};
     struct reply diff;
+    cli_connect_as_operator(cli);
     int status = send_file(cli, "DIFF", file, flags->is_forced, &diff);
     if (status != CLI_OK)
         return status;

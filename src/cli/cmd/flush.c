@@ -13,6 +13,7 @@ int cli_cmd_flush(struct cli *cli, struct args *a)
     if (a->n_operands > 0)
         name = a->operands[0];
     const char *const argv[] = {"FLUSH", name};
+    cli_connect_as_operator(cli);
     status = cli_request(cli, argv, 2, REPLY_NUMBER, &r);
     if (status != CLI_OK)
         return status;

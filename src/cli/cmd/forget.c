@@ -10,6 +10,7 @@ int cli_cmd_forget(struct cli *cli, struct args *a)
     if (status != CLI_OK)
         return status;
     const char *const argv[] = {"FORGET", a->operands[0]};
+    cli_connect_as_operator(cli);
     status = cli_request(cli, argv, 2, REPLY_NUMBER, &r);
     if (status != CLI_OK)
         return status;

@@ -126,5 +126,6 @@ int cli_cmd_notify(struct cli *cli, struct args *a)
         return list(cli);
     if (strcmp(a->operands[0], "test") != 0 || a->n_operands != 2)
         return cli_usage(cli, "expected \"test NAME\" or no arguments");
+    cli_connect_as_operator(cli);
     return test(cli, a->operands[1]);
 }

@@ -253,14 +253,12 @@ static int find_sources(struct query_view *v)
     return CLI_OK;
 }
 
-/* Switches a refused source from the default address to the default Unix socket, on which the server can see the
- * user's groups. Returns false if the source has another address, or there is no such socket. */
+/* Returns false if a refused source cannot try the Unix socket instead. */
 static bool switch_to_unix_socket(struct query_source *s)
 {
-    if (strcmp(s->options.server, CLIENT_DEFAULT_SERVER) != 0 || access(CLIENT_DEFAULT_SOCKET, W_OK) != 0)
+    if (!client_use_default_socket(&s->options))
         return false;
     client_close(&s->client);
-    s->options.server = "unix:" CLIENT_DEFAULT_SOCKET;
     client_init(&s->client, &s->options);
     return true;
 }

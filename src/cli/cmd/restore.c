@@ -295,6 +295,7 @@ static int restore(struct restore *r)
         return cli_fail(CLI_REFUSED,
                         "%s was not created by `rollcall backup`; use `rollcall import` to register its instances",
                         r->registrar.label);
+    cli_connect_as_operator(r->registrar.cli);
     client_init(&c, &r->registrar.cli->client);
     if (client_open(&c, &e) != 0)
         return cli_fail_err(&e);

@@ -161,9 +161,13 @@ static int finish_revocation(struct cli *cli, const struct token_args *args, boo
     json_text(&j, "name", args->name);
     if (args->purges)
         sleep(1); /* Another node may accept the token for that long. */
+    json_open(&j, "grants", '[');
+    if (status == CLI_OK)
+        status = is_in_use ? fail_configured(args->name) : token_list_grants(cli, args, &j);
+    json_close(&j, ']');
     json_open(&j, "remains", '[');
     if (status == CLI_OK)
-        status = is_in_use ? fail_configured(args->name) : token_handle_remains(cli, args, &j);
+        status = token_handle_remains(cli, args, &j);
     json_close(&j, ']');
     json_bool(&j, "purged", args->purges && status == CLI_OK);
     json_line_end(&j);

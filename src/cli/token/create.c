@@ -60,8 +60,7 @@ static struct client_options operator_options(const struct client_options *confi
 {
     struct client_options options = *configured;
     options.password_file = NULL;
-    if (strcmp(options.server, CLIENT_DEFAULT_SERVER) == 0 && access(CLIENT_DEFAULT_SOCKET, W_OK) == 0)
-        options.server = "unix:" CLIENT_DEFAULT_SOCKET;
+    (void)client_use_default_socket(&options);
     return options;
 }
 
@@ -253,6 +252,8 @@ static int create_in_store(struct creation *c)
     if (token_name_check(c->args->name, &e) != 0 || access_rights_check(c->args->rights, &c->is_admin, &e) != 0)
         return cli_usage(c->cli, "%s", e.text);
     int status = choose_client(c);
+    if (status == CLI_OK && c->args->replaces && !c->is_first)
+        status = token_confirm_leases(c->cli, c->args);
     if (status == CLI_OK && c->args->output != NULL && !c->is_reused)
         status = secret_write(c->args->output, c->secret);
     if (status != CLI_OK)

@@ -1,7 +1,9 @@
-/* Lists what a revoked token has left behind, and undoes it with ordinary requests. */
+/* Lists what a revoked token has left behind, and undoes it with ordinary requests. Also lists the leases that
+ * a new secret ends. */
 #include <stdio.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/xalloc.h"
 #include "cli/token/token.h"
 #include "client/cmdline/screen.h"
@@ -120,4 +122,94 @@ int token_handle_remains(struct cli *cli, const struct token_args *args, struct 
         if (status != CLI_OK || !has_more)
             return status;
     }
+}
+
+/* ── tokens and shared settings ── */
+
+static bool is_by(const struct reply *item, const char *name)
+{
+    return strcmp(reply_field_text(item, "author", ""), name) == 0;
+}
+
+/* Appends a line to `text` and an object to `j` for each valid token that `name` has created. */
+static void add_tokens(const struct reply *tokens, const char *name, struct buf *text, struct json *j)
+{
+    for (size_t i = 0; i < tokens->n; i++) {
+        const struct reply *token = &tokens->items[i];
+        if (!is_by(token, name))
+            continue;
+        buf_printf(text, "  token %s: ", reply_field_text(token, "name", "?"));
+        screen_text(text, reply_field_text(token, "rights", "?"));
+        buf_putc(text, '\n');
+        json_open(j, NULL, '{');
+        json_text(j, "kind", "token");
+        json_members(j, token);
+        json_close(j, '}');
+    }
+}
+
+/* Like add_tokens, for the shared settings that `name` has published. */
+static void add_settings(const struct reply *options, const char *name, struct buf *text, struct json *j)
+{
+    static const char *const parts[][2] = {{"  setting [", "section"}, {"] ", "key"}, {" = ", "value"}};
+    for (size_t i = 0; i < options->n; i++) {
+        const struct reply *option = &options->items[i];
+        if (!is_by(option, name))
+            continue;
+        for (size_t k = 0; k < ARRAY_LEN(parts); k++) {
+            buf_puts(text, parts[k][0]);
+            screen_text(text, reply_field_text(option, parts[k][1], ""));
+        }
+        buf_putc(text, '\n');
+        json_open(j, NULL, '{');
+        json_text(j, "kind", "setting");
+        json_members(j, option);
+        json_close(j, '}');
+    }
+}
+
+int token_list_grants(struct cli *cli, const struct token_args *args, struct json *j)
+{
+    struct reply tokens, settings;
+    struct buf text = {0};
+    int status = CLI_OK;
+    cli_fetch_optional(cli, "TOKEN", "LIST", &tokens);
+    cli_fetch_optional(cli, "SHARED", NULL, &settings);
+    if (tokens.type != REPLY_LIST || settings.type != REPLY_LIST)
+        status =
+            fail_to_list(args, "cannot read the tokens and shared settings; repeat the command with an admin token");
+    add_tokens(&tokens, args->name, &text, j);
+    add_settings(reply_field_list(&settings, "options"), args->name, &text, j);
+    xbuf_check(&text);
+    if (text.len > 0) {
+        cli_fail(CLI_OK,
+                 "the token \"%s\" is the author of these, which stay in effect even with --purge:", args->name);
+        screen_print_to(stderr, &text);
+        cli_fail(CLI_OK, "if it was stolen, undo them with `rollcall token revoke` and `rollcall config apply`");
+    }
+    buf_fini(&text);
+    reply_fini(&tokens);
+    reply_fini(&settings);
+    return status;
+}
+
+/* ── leases ── */
+
+int token_confirm_leases(struct cli *cli, const struct token_args *args)
+{
+    struct reply leases;
+    int status = cli_request_unchecked(cli, (const char *const[]){"TOKEN", "LEASES", args->name}, 3, &leases);
+    if (status != CLI_OK)
+        return status;
+    if (reply_is_unavailable(&leases)) {
+        status = cli_fail(CLI_REFUSED, "token create failed: %s", leases.text);
+    } else if (leases.n > 0) { /* An older server has no such list. The replacement reports any other error. */
+        cli_fail(CLI_OK, "these instances leave DNS unless their clients get the new secret before the lease ends:");
+        for (size_t i = 0; i < leases.n; i++)
+            print_item(&leases.items[i]);
+        cli_fail(CLI_OK, "to rotate a token without a gap, create one with a new name, and revoke the old one later");
+        status = token_confirm(args);
+    }
+    reply_fini(&leases);
+    return status;
 }

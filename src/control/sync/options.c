@@ -26,7 +26,9 @@ static const struct option options[] = {
              "the section Import from Consul of rollcalld(8)."},
     {"consul", "token_file", &option_path, AT(token_file), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/consul-token",
-     .help = "File whose first line is a Consul ACL token that may read all nodes and services."},
+     .help = "File whose first line is a Consul ACL token that may read all nodes and services. The token is sent only "
+             "to the import URL of this node's own configuration. If the shared settings name another, the import "
+             "stalls."},
     {"consul", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES,
      .sample = "/etc/rollcall/consul-ca.pem",
      .help = "PEM file with the CA certificates used to verify Consul. If no file is set, the system trust store is "

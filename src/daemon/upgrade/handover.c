@@ -79,6 +79,13 @@ static int connect_with_timeouts(int fd, const char *at)
     return connect(fd, (struct sockaddr *)&name, len);
 }
 
+pid_t handover_peer(int fd)
+{
+    struct ucred peer = {.pid = 0};
+    (void)getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &(socklen_t){sizeof(peer)});
+    return peer.pid;
+}
+
 int handover_connect(const char *at, uid_t self, int *fd, struct err *e)
 {
     *fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0);

@@ -43,6 +43,8 @@ int handover_accept(int listener, pid_t *pid) MUST_CHECK;
  * ERR_NOTFOUND if no server has this address, ERR_NOAUTH if it runs as a different user, or ERR_IO. */
 int handover_connect(const char *at, uid_t self, int *fd, struct err *e) MUST_CHECK;
 
+pid_t handover_peer(int fd); /* Returns the PID at the other end, or 0 if that is in another container. */
+
 /* Sends a message with its descriptors. Returns 0 or ERR_IO. */
 int handover_send(int fd, const struct handover_message *m) MUST_CHECK;
 /* Sends a message without descriptors. The result may be ignored, because the next receive also detects a dead peer. */

@@ -139,6 +139,7 @@ int new_process_take_registry(struct server *s, struct err *e)
                        "[store] differs from that of the running server (%s); stop the server to change its store",
                        u->store);
     }
+    s->operators.old_process = handover_peer(u->fd);
     int rc = handover_send_text(u->fd, HANDOVER_RELEASE);
     if (rc != 0)
         return err_set(e, rc, "the running server exited during the upgrade");

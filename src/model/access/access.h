@@ -29,20 +29,30 @@ enum access_right {
     RIGHT_CUSTOM,   /* like RIGHT_ANY; the handler determines the service and checks the right to it */
     RIGHT_READ,     /* in a table row, the service is the first argument */
     RIGHT_WRITE,
-    RIGHT_ADMIN,
+    RIGHT_ADMIN,    /* Every client of a server without access control has it. */
+    RIGHT_OPERATOR, /* RIGHT_ADMIN, to change the server or to read a secret. Without access control, only operators. */
 };
 
-struct access_tokens; /* A NULL set means that access control is off: every client is an anonymous administrator. */
+#define OPERATOR_GROUP "rollcall"
+
+/* Recognizes the operators of this host: root, the server's user and the members of OPERATOR_GROUP. */
+struct operator_test {
+    bool (*is_operator)(void *arg, int fd); /* asks the kernel about a connection, which is slow */
+    void *arg;
+};
+
+struct access_tokens; /* A NULL set means that access control is off; see RIGHT_ADMIN. */
 
 /* The identity of a client. */
 struct access_client {
-    const struct access_token *token; /* points into the current token set; NULL if the client has no rights */
-    bool is_http;                     /* the interface: HTTP, or else the rollcall protocol */
-    bool is_local;                    /* The client is on this machine. */
-    bool is_operator;                 /* It is root or the server's user, on a Unix socket. */
-    int fd;                           /* the connection's socket; borrowed */
-    char address[INET6_ADDRSTRLEN];   /* IP address, or "unix:UID" */
-    struct actor actor;               /* set by access_login, for event.actor */
+    const struct access_token *token;      /* points into the current token set; NULL if the client has no rights */
+    bool is_http;                          /* the interface: HTTP, or else the rollcall protocol */
+    bool is_local;                         /* The client is on this machine. */
+    bool is_privileged;                    /* It is root or the server's user, on a Unix socket. */
+    const struct operator_test *operators; /* borrowed; with NULL, the client is no operator */
+    int fd;                                /* the connection's socket; borrowed */
+    char address[INET6_ADDRSTRLEN];        /* IP address, or "unix:UID" */
+    struct actor actor;                    /* set by access_login, for event.actor */
 };
 
 typedef void access_client_fn(void *arg, const struct access_client *c);
@@ -96,8 +106,8 @@ bool access_hash(const char *secret, char out[TOKEN_HASH_LEN + 1]) MUST_CHECK;
  * Returns false if one of them is an admin, or if `t` is NULL. */
 bool access_quota(const struct access_tokens *t, const char *name, struct quota *out);
 
-/* Returns whether a token with this name may write the service. True if `t` is NULL. */
-bool access_name_may_write(const struct access_tokens *t, const char *name, const char *service);
+/* Returns whether a valid token that matches `registrant` may write the service. True if `t` is NULL. */
+bool access_may_still_write(const struct access_tokens *t, const struct registrant *registrant, const char *service);
 
 /* Sets c->token to the token with that secret, or to NULL. A NULL or empty secret selects the anonymous rights. Without
  * a token set, the client becomes an administrator. Also sets c->actor. */
@@ -109,16 +119,15 @@ bool access_reload(struct access_client *c, const struct access_tokens *t);
 /* Returns whether the client has `right`. Only RIGHT_READ and RIGHT_WRITE use `service`, which is compared after
  * label_fold. A glob pattern requires the right to every service that it can match, and NULL is equivalent to "*". */
 bool access_allows(const struct access_client *c, enum access_right right, const char *service);
-bool access_may_write_some(const struct access_client *c);   /* The client may write at least one service. */
-bool access_is_authenticated(const struct access_client *c); /* The client has presented a valid token. */
-const char *access_name(const struct access_client *c);      /* the token's name, or "anonymous" */
+bool access_is_operator(const struct access_client *c);       /* See struct operator_test. It disregards tokens. */
+bool access_may_write_some(const struct access_client *c);    /* The client may write at least one service. */
+bool access_is_authenticated(const struct access_client *c);  /* The client has presented a valid token. */
+const char *access_name(const struct access_client *c);       /* the token's name, or "anonymous" */
+const char *access_credential(const struct access_client *c); /* for ATTRIBUTE_CREDENTIAL; NULL without a token */
 
 /* Returns whether the server has no token, and the client may create the first one. */
 bool access_may_create_first(const struct access_client *c, const struct access_tokens *t);
 
-/* Returns whether the client is on another machine, and the server has no access control. Such a client passes for an
- * admin, but must not make the server contact loopback or the server's own listeners. */
-bool access_is_unchecked_remote(const struct access_client *c);
 /* Returns the author (model/spec/author.h) to store with the client's registration; it decides what the checks may
  * probe. An admin gets the requested author `given`, or AUTHOR_ADMIN if that is NULL. Any other client gets its own
  * token's name, in `out`, and `given` can only lower its privilege. Without access control, a remote client that asks

@@ -516,6 +516,9 @@ static void login_by_hash(struct access_client *c, const struct access_tokens *t
     else
         c->token = hash != NULL ? find(t, hash) : NULL;
     strcpy(c->actor.token, access_name(c));
+    memset(c->actor.credential, 0, sizeof(c->actor.credential));
+    if (access_is_authenticated(c))
+        memcpy(c->actor.credential, c->token->hash, CREDENTIAL_LEN);
     strcpy(c->actor.client, c->address);
     strcpy(c->actor.interface, c->is_http ? "http" : "resp");
 }
@@ -532,7 +535,7 @@ void access_login(struct access_client *c, const struct access_tokens *t, const 
 
 bool access_may_create_first(const struct access_client *c, const struct access_tokens *t)
 {
-    return c->is_operator && !access_has_tokens(t);
+    return c->is_privileged && !access_has_tokens(t);
 }
 
 static bool has_same_rights(const struct access_token *a, const struct access_token *b)
@@ -566,6 +569,11 @@ const char *access_name(const struct access_client *c)
     return c->token->name;
 }
 
+const char *access_credential(const struct access_client *c)
+{
+    return access_is_authenticated(c) ? c->actor.credential : NULL;
+}
+
 static bool pattern_matches(const struct pattern *p, const char *folded)
 {
     if (p->is_prefix)
@@ -588,6 +596,11 @@ static bool has_service_right(const struct access_token *t, enum access_right ri
     return false;
 }
 
+bool access_is_operator(const struct access_client *c)
+{
+    return c->operators != NULL && c->operators->is_operator(c->operators->arg, c->fd);
+}
+
 bool access_allows(const struct access_client *c, enum access_right right, const char *service)
 {
     const struct access_token *t = c->token;
@@ -604,6 +617,8 @@ bool access_allows(const struct access_client *c, enum access_right right, const
         return t->is_admin || has_service_right(t, right, service);
     case RIGHT_ADMIN:
         return t->is_admin;
+    case RIGHT_OPERATOR:
+        return t == &unrestricted ? access_is_operator(c) : t->is_admin;
     default: /* A table row that names no right has 0. */
         return false;
     }
@@ -617,19 +632,15 @@ bool access_may_write_some(const struct access_client *c)
     return access_allows(c, RIGHT_ADMIN, NULL);
 }
 
-bool access_name_may_write(const struct access_tokens *t, const char *name, const char *service)
+bool access_may_still_write(const struct access_tokens *t, const struct registrant *registrant, const char *service)
 {
     for (size_t i = 0; t != NULL && i < t->n; i++) {
-        const struct access_client client = {.token = &t->list[i]};
-        if (strcmp(t->list[i].name, name) == 0 && access_allows(&client, RIGHT_WRITE, service))
+        const struct access_token *token = &t->list[i];
+        const struct access_client client = {.token = token};
+        if (registrant_is(registrant, token->name, token->hash) && access_allows(&client, RIGHT_WRITE, service))
             return true;
     }
     return t == NULL;
-}
-
-bool access_is_unchecked_remote(const struct access_client *c)
-{
-    return c->token == &unrestricted && !c->is_local;
 }
 
 const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE])
@@ -639,7 +650,8 @@ const char *access_author(const struct access_client *c, const char *given, char
     if (author_check(given, NULL) != 0)
         return given; /* spec_new reports the error. */
     enum probe_reach requested = author_reach(given);
-    if (access_is_unchecked_remote(c) && requested > REACH_NETWORK)
+    bool is_unchecked_remote = c->token == &unrestricted && !c->is_local;
+    if (is_unchecked_remote && requested > REACH_NETWORK) /* It must not make the server contact its own host. */
         return AUTHOR_NO_TOKEN;
     if (access_allows(c, RIGHT_ADMIN, NULL))
         return given;

@@ -36,6 +36,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/instance.h \
 	src/model/registry/kv.c \
 	src/model/registry/kv.h \
+	src/model/registry/lease/holder.c \
+	src/model/registry/lease/holder.h \
 	src/model/registry/lease/hosts.c \
 	src/model/registry/lease/hosts.h \
 	src/model/registry/lease/lease.c \

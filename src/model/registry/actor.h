@@ -6,14 +6,17 @@
 #include <netinet/in.h>
 #include <stdbool.h>
 
+#include "model/spec/attribute.h"
+
 #define TOKEN_NAME_MAX  63
 #define ACTOR_ANONYMOUS "anonymous" /* The token name of a client without a token. */
 #define ACTOR_TEXT_MAX  120         /* including the NUL */
 
 struct actor {
     char token[TOKEN_NAME_MAX + 1];
-    char client[INET6_ADDRSTRLEN]; /* IP address, or "unix:UID" */
-    char interface[8];             /* "http" or "resp" */
+    char client[INET6_ADDRSTRLEN];       /* IP address, or "unix:UID" */
+    char interface[8];                   /* "http" or "resp" */
+    char credential[CREDENTIAL_LEN + 1]; /* See ATTRIBUTE_CREDENTIAL. "" without a token, and at other nodes. */
 };
 
 /* Returns the name of the actor's token, or "" for NULL. */

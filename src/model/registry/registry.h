@@ -164,8 +164,8 @@ void registry_set_lease_slack(struct registry *r, uint32_t slack_ms);
 typedef int registry_verify_fn(void *arg, const struct event *ev, struct err *e);
 /* Sets a function that can reject a new or changed EVENT_REGISTER with checks by returning ERR_BADARG. */
 void registry_set_verifier(struct registry *r, registry_verify_fn *fn, void *arg);
-/* Sets a function that returns whether a token may still write a service. If not, its silent instances expire. */
-typedef bool registry_may_write_fn(void *arg, const char *token, const char *service);
+/* Sets a function that returns whether the token of a registration may still write the service. See lease/holder.h. */
+typedef bool registry_may_write_fn(void *arg, const struct registrant *registrant, const char *service);
 void registry_set_rights(struct registry *r, registry_may_write_fn *fn, void *arg);
 /* Sets a function, or NULL, that adds to the check tags of an instance with check_tags_borrow. `spec` is the one that
  * `i` has or is about to get. Call this again whenever the result may have changed; it visits all instances. */

@@ -15,6 +15,7 @@
 #define SOURCE_MAX            200  /* bytes */
 #define KEEPER_MAX            160  /* bytes */
 #define HOLDER_MAX            64   /* bytes */
+#define CREDENTIAL_LEN        8    /* hexadecimal digits */
 
 /* The values of SILENT. */
 #define SILENT_CHECKED  "checked"  /* The server runs a health check of the instance. */
@@ -69,12 +70,14 @@
         "identifies the client that renews the lease (default: a unique name for run and --keep)", \
         .type = ATTR_STRING, .max = HOLDER_MAX)
 
-/* Attributes that only the server sets. They are stored and listed, but no interface accepts them. */
+/* Attributes that only the server sets. They are stored, but no interface accepts them. */
 #define INTERNAL_ATTRIBUTES(ONE) \
     ONE(KEEPER, keeper, "", "", NULL, "TOKEN@HOST of a client whose silence makes the server probe the instance", \
         .type = ATTR_STRING, .max = KEEPER_MAX, .is_internal = true) \
     ONE(SILENT, silent, "", "", NULL, "set while that client is silent: checked, probed (by TCP) or unprobed", \
-        .type = ATTR_STRING, .max = sizeof(SILENT_UNPROBED), .is_internal = true)
+        .type = ATTR_STRING, .max = sizeof(SILENT_UNPROBED), .is_internal = true) \
+    ONE(CREDENTIAL, credential, "", "", NULL, "start of the hash of the secret that has registered the instance", \
+        .type = ATTR_STRING, .max = CREDENTIAL_LEN, .is_internal = true, .is_hidden = true)
 
 /* All options of REGISTER. ID, TTL and SESSION are parsed like attributes, but each interface treats them specially. */
 #define OPTIONS_WITH(ONE, MANY, INTERNAL) \
@@ -111,6 +114,7 @@ struct attribute {
     /* Offset of its uint16_t member in struct instance_spec, or 0 if it has none. Stores give such members a column. */
     uint16_t member;
     bool is_repeatable, is_internal;
+    bool is_hidden; /* No interface shows it. */
     bool is_folded; /* the string is normalized by label_fold */
 };
 extern const struct attribute attribute_table[N_REGISTER_OPTIONS];

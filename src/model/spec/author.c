@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "model/spec/spec.h"
 
 /* Returns the token name in a local or remote author, or NULL for any other text. */
@@ -52,4 +53,23 @@ const char *spec_token(const struct instance_spec *d)
     if (author == NULL || strcmp(author, AUTHOR_NO_TOKEN) == 0)
         return NULL;
     return token_of(author);
+}
+
+bool spec_registrant(const struct instance_spec *d, struct registrant *out)
+{
+    out->credential = attribute_text(d, ATTRIBUTE_CREDENTIAL);
+    if (out->credential != NULL)
+        return true;
+    if (spec_has_keeper(d))
+        spec_keeper_token(d, out->name);
+    else
+        CSTR_COPY(out->name, cstr_or_empty(spec_token(d)));
+    return out->name[0] != '\0';
+}
+
+bool registrant_is(const struct registrant *r, const char *name, const char *hash)
+{
+    if (r->credential != NULL)
+        return strncmp(r->credential, hash, CREDENTIAL_LEN) == 0;
+    return strcmp(r->name, name) == 0;
 }

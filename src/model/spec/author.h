@@ -9,6 +9,7 @@
 #define MODEL_SPEC_AUTHOR_H
 
 #include "base/err.h"
+#include "model/spec/attribute.h"
 
 #define AUTHOR_ADMIN    "admin"
 #define AUTHOR_LOCAL    "local:"
@@ -29,5 +30,17 @@ enum probe_reach author_reach(const char *author);
 const char *spec_author(const struct instance_spec *d);
 /* Returns the token name of the author, or NULL for AUTHOR_ADMIN and AUTHOR_NO_TOKEN. */
 const char *spec_token(const struct instance_spec *d);
+
+/* The token that has registered an instance. Its credential tells it from an earlier secret of the same name, and from
+ * other admins. A registration has none if it was anonymous, or made while a node was older than 1.2. */
+struct registrant {
+    const char *credential;    /* ATTRIBUTE_CREDENTIAL, which the spec owns, or NULL */
+    char name[KEEPER_MAX + 1]; /* set only if there is no credential */
+};
+/* Returns false if the spec records no token, like that of a service file. */
+bool spec_registrant(const struct instance_spec *d, struct registrant *out);
+/* Returns whether the registrant is the token with this name, whose secret has this hash. The first CREDENTIAL_LEN
+ * digits of the hash suffice. */
+bool registrant_is(const struct registrant *r, const char *name, const char *hash);
 
 #endif

@@ -12,7 +12,8 @@
 
 #define FEATURE_LEVEL_1_0 0 /* 1.0.0 announces no level. */
 #define FEATURE_LEVEL_1_1 1
-#define FEATURE_LEVEL_OWN FEATURE_LEVEL_1_1
+#define FEATURE_LEVEL_1_2 2
+#define FEATURE_LEVEL_OWN FEATURE_LEVEL_1_2
 
 /* The value of each feature is the level that it needs. */
 enum feature {
@@ -25,6 +26,7 @@ enum feature {
     FEATURE_CONSUL_IMPORT = FEATURE_LEVEL_1_1,  /* [consul] import stores instances, which may be silent. */
     FEATURE_LONG_CHECK = FEATURE_LEVEL_1_1,     /* The interval or TTL of a check may exceed a day. */
     FEATURE_VIRTUAL = FEATURE_LEVEL_1_1,        /* The shared settings may have [service NAME] virtual. */
+    FEATURE_CREDENTIAL = FEATURE_LEVEL_1_2,     /* Instances and tokens record the token that has written them. */
 };
 
 #endif

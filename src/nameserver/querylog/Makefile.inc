@@ -11,9 +11,7 @@ noinst_LIBRARIES += libquerylog_io.a
 libquerylog_io_a_SOURCES = \
 	src/nameserver/querylog/io/dnstap.h \
 	src/nameserver/querylog/io/module.c \
-	src/nameserver/querylog/io/module.h \
-	src/nameserver/querylog/io/peer.c \
-	src/nameserver/querylog/io/peer.h
+	src/nameserver/querylog/io/module.h
 if WITH_DNSTAP
 libquerylog_io_a_SOURCES += src/nameserver/querylog/io/dnstap.c
 endif

@@ -322,18 +322,17 @@ static void write_reply(const struct querylog *q, struct query_reader *r, struct
 /* Returns 0, or ERR_NOPERM if the client may not read these queries. The queries for one service need its read scope.
  * Any other filter shows what the users of this host look up. It needs the admin scope, and a client that has that
  * without a token must be an operator of the host. */
-static int authorize(const struct querylog *q, const struct access_client *client, const struct querylog_filter *filter,
-                     struct err *e)
+static int authorize(const struct access_client *client, const struct querylog_filter *filter, struct err *e)
 {
     bool has_service = filter->service[0] != '\0';
     if (!access_allows(client, has_service ? RIGHT_READ : RIGHT_ADMIN, filter->service))
         return err_set(e, ERR_NOPERM, "token %s needs the scope %s%s to read these queries", access_name(client),
                        has_service ? "read=" : "admin", filter->service);
-    if (has_service || access_is_authenticated(client) || q->is_operator(q->arg, client))
+    if (has_service || access_is_authenticated(client) || access_is_operator(client))
         return 0;
     return err_set(e, ERR_NOPERM,
                    "permission denied for the queries of all programs: name a service, run as root on the server's "
-                   "host, join the group " QUERYLOG_GROUP " and use the Unix socket, or present an admin token");
+                   "host, join the group " OPERATOR_GROUP " and use the Unix socket, or present an admin token");
 }
 
 /* Returns the hash of the owner that a new reader is charged to: its token. Readers that only an operator can
@@ -352,7 +351,7 @@ int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct 
     int rc = filter_parse(q, rq->name, &filter, e);
     if (rc != 0)
         return rc;
-    rc = authorize(q, rq->client, &filter, e);
+    rc = authorize(rq->client, &filter, e);
     if (rc != 0)
         return rc;
 

@@ -11,7 +11,6 @@
 
 #define QUERYLOG_IDLE_MS     30000 /* A reader expires this long after its last poll. */
 #define QUERYLOG_READERS_MAX 32
-#define QUERYLOG_GROUP       "rollcall" /* Its members may read all queries without a token. */
 
 struct querylog {
     struct dns_name domains[CONFIG_LIST_MAX]; /* the local domains, in lower case */
@@ -20,9 +19,6 @@ struct querylog {
     uint64_t seed, n_created; /* a random hash key; readers created so far */
     uint64_t n_readers, entries;
     uint64_t worker_dropped, reader_dropped; /* entries that did not fit into the ring of a worker or a reader */
-    /* Returns true if the client is root, the server's user or a member of QUERYLOG_GROUP on this host. */
-    bool (*is_operator)(void *arg, const struct access_client *client);
-    void *arg;
 };
 
 struct querylog_request {

@@ -37,6 +37,7 @@ static void section_free(struct ini_section *s)
 {
     for (size_t i = 0; i < s->section->n_rows; i++) {
         free(s->settings[i].value);
+        free(s->settings[i].author);
         free(s->settings[i].local_value);
     }
     free(s->name);

@@ -16,7 +16,8 @@ struct setting {
     char *value; /* owned; NULL if the key is not set */
     struct ini_origin origin;
     bool is_shared;    /* The shared settings have set it, or have unset it by replacing its section. */
-    char *local_value; /* owned; a different local value that they have replaced, or NULL */
+    char *author;      /* owned; the token that has published the shared value, or NULL if that is unknown */
+    char *local_value; /* owned; the local value that they have replaced, or NULL */
     struct ini_origin local_origin;
 };
 

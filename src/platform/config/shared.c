@@ -9,6 +9,7 @@
 #include "platform/config/option.h"
 
 #define PREFIX_LEN (sizeof(SHARED_CONTENT_PREFIX) - 1)
+#define BY         "# by " /* starts a line that names the author, if any, of the options below it */
 
 /* ── the contents of secret files ── */
 
@@ -186,28 +187,89 @@ int shared_keep_secrets(struct ini_file *shared, const struct ini_file *publishe
     return 0;
 }
 
+/* ── authors ── */
+
+/* Sets the author to a copy of `len` bytes. With 0 bytes, it stays unknown. Returns 0 or ERR_NOMEM. */
+static int set_author(struct setting *at, const char *author, size_t len)
+{
+    if (len == 0)
+        return 0;
+    at->author = strndup(author, len);
+    return at->author != NULL ? 0 : ERR_NOMEM;
+}
+
+/* A position in the stored form, whose options are in the order of the sections and their rows. */
+struct author_cursor {
+    const char *line;   /* the start of line `number` */
+    unsigned number;    /* from 1 */
+    const char *author; /* ends at a newline or NUL */
+};
+
+static void skip_to_line(struct author_cursor *c, unsigned number)
+{
+    while (c->number < number && *c->line != '\0') {
+        if (ascii_has_prefix(c->line, BY))
+            c->author = c->line + strlen(BY);
+        c->line += strcspn(c->line, "\n");
+        if (*c->line == '\n')
+            c->line++;
+        c->number++;
+    }
+}
+
+int shared_read_authors(struct ini_file *shared, const char *text)
+{
+    struct author_cursor c = {.line = text, .number = 1, .author = ""};
+    for (struct ini_section *s = shared->first; s != NULL; s = s->next) {
+        for (struct setting *at = s->settings; at < s->settings + s->section->n_rows; at++) {
+            if (at->value == NULL)
+                continue;
+            skip_to_line(&c, at->origin.line);
+            if (set_author(at, c.author, strcspn(c.author, "\n")) != 0)
+                return ERR_NOMEM;
+        }
+    }
+    return 0;
+}
+
+int shared_set_authors(struct ini_file *shared, const struct ini_file *published, const char *token)
+{
+    for (struct ini_section *s = shared->first; s != NULL; s = s->next) {
+        const struct ini_section *old = counterpart(published, s);
+        for (size_t i = 0; i < s->section->n_rows; i++) {
+            if (s->settings[i].value == NULL)
+                continue;
+            bool is_unchanged = cstr_equal(value_at(old, i), s->settings[i].value);
+            const char *author = cstr_or_empty(is_unchanged ? old->settings[i].author : token);
+            if (set_author(&s->settings[i], author, strlen(author)) != 0)
+                return ERR_NOMEM;
+        }
+    }
+    return 0;
+}
+
 /* ── merging ── */
 
-/* Sets option `i` of `to` to the shared value, or unsets it if that is NULL. Keeps a local value that differs. */
+/* Sets option `i` of `to` to the shared value, or unsets it if that is NULL. Keeps the local value. */
 static int setting_replace(struct ini_section *to, size_t i, const struct setting *shared)
 {
     struct setting *at = &to->settings[i];
-    struct setting next = {.origin = {.label = to->ini->shared_label, .line = shared->origin.line}};
-    if (shared->value != NULL) {
-        next.value = strdup(shared->value);
-        if (next.value == NULL)
-            return ERR_NOMEM;
-    }
-    next.is_shared = true;
-    bool is_same = at->value != NULL && next.value != NULL && strcmp(at->value, next.value) == 0;
-    if (is_same) {
-        free(at->value);
-    } else {
-        next.local_value = at->value;
-        next.local_origin = at->origin;
-    }
-    *at = next;
-    return 0;
+    const char *author = cstr_or_empty(shared->author);
+    *at = (struct setting){.origin = {.label = to->ini->shared_label, .line = shared->origin.line},
+                           .is_shared = true,
+                           .local_value = at->value,
+                           .local_origin = at->origin};
+    if (shared->value == NULL)
+        return 0;
+    at->value = strdup(shared->value);
+    if (at->value == NULL)
+        return ERR_NOMEM;
+    return set_author(at, author, strlen(author));
+}
+
+static bool overrides_local(const struct setting *at)
+{
+    return at->local_value != NULL && !cstr_equal(at->value, at->local_value);
 }
 
 /* Records a local value that a shared section has replaced or removed, without showing either. */
@@ -215,7 +277,7 @@ static void note_overridden(struct ini_file *file, const struct ini_section *s, 
 {
     char heading[ERR_TEXT_MAX], origin[ERR_TEXT_MAX];
     const struct setting *at = &s->settings[i];
-    if (at->local_value != NULL)
+    if (overrides_local(at))
         buf_printf(&file->overridden, "%s: [%s] %s is overridden by the " SHARED_LABEL "\n",
                    ini_origin_text(at->local_origin, origin), ini_heading_text(s, heading), s->section->rows[i].key);
 }
@@ -265,6 +327,12 @@ bool shared_decides(const struct config *c, const struct config_section *section
     return ini_setting(ini_find_section(c->ini, section), key)->is_shared;
 }
 
+const char *shared_local_value(const struct config *c, const struct config_section *section, const char *key)
+{
+    const struct setting *at = ini_setting(ini_find_section(c->ini, section), key);
+    return at->is_shared ? at->local_value : at->value;
+}
+
 /* ── output ── */
 
 /* Returns true if the section has an effect. A named one does even without options. */
@@ -284,7 +352,8 @@ bool shared_is_empty(const struct ini_file *shared)
     return true;
 }
 
-static void section_write(const struct ini_section *s, bool has_secrets, struct buf *out)
+/* *author is that of the latest option written so far, or NULL. */
+static void section_write(const struct ini_section *s, enum shared_form form, const char **author, struct buf *out)
 {
     char heading[ERR_TEXT_MAX], scratch[OPTION_REDACTED_MAX];
     buf_printf(out, "\n[%s]\n", ini_heading_text(s, heading));
@@ -293,7 +362,11 @@ static void section_write(const struct ini_section *s, bool has_secrets, struct 
         const char *value = s->settings[i].value;
         if (value == NULL)
             continue;
-        if (!has_secrets)
+        if (form == SHARED_FORM_STORED && !cstr_equal(s->settings[i].author, *author)) {
+            *author = s->settings[i].author;
+            buf_printf(out, BY "%s\n", cstr_or_empty(*author));
+        }
+        if (form == SHARED_FORM_REDACTED)
             value = redact(row, value, scratch);
         /* After a space, these characters would start a comment. */
         bool needs_space = value[0] != '\0' && value[0] != '#' && value[0] != ';';
@@ -301,11 +374,12 @@ static void section_write(const struct ini_section *s, bool has_secrets, struct 
     }
 }
 
-void shared_write(const struct ini_file *shared, bool has_secrets, struct buf *out)
+void shared_write(const struct ini_file *shared, enum shared_form form, struct buf *out)
 {
+    const char *author = NULL;
     for (const struct ini_section *s = shared->first; s != NULL; s = s->next)
         if (is_significant(s))
-            section_write(s, has_secrets, out);
+            section_write(s, form, &author, out);
 }
 
 static void write_change(struct writer *w, const char *heading, const char *key, const char *old, const char *next)
@@ -358,7 +432,8 @@ static void write_source(struct writer *w, const struct ini_section *s, size_t i
     writer_text(w, "key", row->key);
     writer_text(w, "value", redact(row, at->value, scratch));
     writer_text(w, "source", at->is_shared ? "shared" : ini_origin_text(at->origin, text));
-    writer_text(w, "overrides", at->local_value != NULL ? ini_origin_text(at->local_origin, text) : NULL);
+    writer_text(w, "author", at->author);
+    writer_text(w, "overrides", overrides_local(at) ? ini_origin_text(at->local_origin, text) : NULL);
     writer_close_map(w);
 }
 

@@ -34,19 +34,33 @@ void shared_free(struct ini_file *shared); /* accepts NULL */
 /* Replaces each redacted value with the secret that `published`, which may be NULL, has for that option. Returns 0,
  * ERR_NOMEM, or ERR_BADARG if it has none. */
 int shared_keep_secrets(struct ini_file *shared, const struct ini_file *published, struct err *e) MUST_CHECK;
+/* Gives the options the authors that `text` records, which is in SHARED_FORM_STORED and was read into `shared`. Returns
+ * 0 or ERR_NOMEM. */
+int shared_read_authors(struct ini_file *shared, const char *text) MUST_CHECK;
+/* Makes `token` the author of the options that differ from `published`. The others keep their authors. Both may be
+ * NULL. Returns 0 or ERR_NOMEM. */
+int shared_set_authors(struct ini_file *shared, const struct ini_file *published, const char *token) MUST_CHECK;
 bool shared_is_empty(const struct ini_file *shared); /* Returns true if the settings have no effect. */
 /* Puts shared settings over the local ones in `file`. Returns 0, ERR_NOMEM, or ERR_BADARG for too many sections. */
 int shared_merge(struct ini_file *file, const struct ini_file *shared, struct err *e) MUST_CHECK;
 /* Returns true if the shared settings decide an option of an unnamed section. */
 bool shared_decides(const struct config *c, const struct config_section *section, const char *key);
+/* Returns what the node's own configuration says of such an option, as it is written, or NULL. */
+const char *shared_local_value(const struct config *c, const struct config_section *section, const char *key);
 
-/* Appends the settings as INI text, without comments and with each section's keys in the order of its table. */
-void shared_write(const struct ini_file *shared, bool has_secrets, struct buf *out);
+enum shared_form {
+    SHARED_FORM_REDACTED,
+    SHARED_FORM_SECRETS,
+    SHARED_FORM_STORED, /* with the secrets, and with the authors in comments */
+};
+/* Appends the settings as INI text, with each section's keys in the order of its table. */
+void shared_write(const struct ini_file *shared, enum shared_form form, struct buf *out);
 /* Writes an array "changes" of {section, key, old, new}, with secrets redacted. A value that is not set is null. A
  * section that appears or disappears has an entry whose key is null. `old` may be NULL. */
 void shared_write_changes(struct writer *w, const struct ini_file *old, const struct ini_file *next);
-/* Writes an array "options" of {section, key, value, source, overrides}, with secrets redacted: each shareable option
- * that `c` sets, the place that sets it, and the place of a local value that a shared one has replaced, or null. */
+/* Writes an array "options" of {section, key, value, source, author, overrides}, with secrets redacted: each shareable
+ * option that `c` sets, the place that sets it, the token that has published it, and the place of a different local
+ * value that it has replaced. The last two may be null. */
 void shared_write_sources(struct writer *w, const struct config *c);
 
 #endif

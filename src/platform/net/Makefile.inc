@@ -44,6 +44,8 @@ libnet_a_SOURCES = \
 	src/platform/net/listen.h \
 	src/platform/net/name_servers.c \
 	src/platform/net/name_servers.h \
+	src/platform/net/peer_user.c \
+	src/platform/net/peer_user.h \
 	src/platform/net/sockets.c \
 	src/platform/net/sockets.h \
 	src/platform/net/sockopt.c \

@@ -71,11 +71,12 @@ bool acl_permits(const struct acl *a, const struct sockaddr_storage *peer)
     return matches_any(a->v6, a->n_v6, address);
 }
 
-void acl_identify(int fd, struct access_client *out)
+void acl_identify(int fd, const struct operator_test *operators, struct access_client *out)
 {
     struct sockaddr_storage peer = {0}, local = {0};
     socklen_t peer_len = sizeof(peer), local_len = sizeof(local);
     out->fd = fd;
+    out->operators = operators;
     if (getpeername(fd, (struct sockaddr *)&peer, &peer_len) != 0 ||
         getsockname(fd, (struct sockaddr *)&local, &local_len) != 0) {
         strcpy(out->address, "unknown");
@@ -87,7 +88,7 @@ void acl_identify(int fd, struct access_client *out)
         snprintf(out->address, sizeof(out->address), "unix:%u", (unsigned)user.uid);
         out->is_local = true;
         /* A health check of this process could be aimed at its own socket. */
-        out->is_operator = (user.uid == 0 || user.uid == geteuid()) && user.pid != getpid();
+        out->is_privileged = (user.uid == 0 || user.uid == geteuid()) && user.pid != getpid();
         return;
     }
     struct cookie_client from = acl_client(&peer, NULL);

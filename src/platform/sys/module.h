@@ -79,6 +79,7 @@ struct daemon_callbacks {
     metrics_collect_fn *collect;                           /* emits all metrics of the process */
     const char *(*not_ready)(void *arg);                   /* returns module_status.not_ready */
     void (*each_client)(void *arg, access_client_fn *visit, void *visit_arg); /* asks all running modules */
+    struct operator_test operators;
 };
 
 /* The options that limit connections, reduced to fit the open file limit. */

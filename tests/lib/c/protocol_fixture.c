@@ -201,10 +201,17 @@ static void on_kv_put(void *arg, const char *key, const void *value, size_t len)
 
 /* ── setup and teardown ── */
 
+static bool is_operator(void *arg, int fd)
+{
+    return true;
+}
+
 static void connect_client(struct protocol_fixture *w, uint64_t id)
 {
     command_client_init(&w->client, id);
+    static const struct operator_test everyone = {.is_operator = is_operator};
     w->client.access.is_local = true;
+    w->client.access.operators = &everyone;
     access_login(&w->client.access, w->tokens, NULL);
     reply_fifo_init(&w->pending_replies);
     w->progress = (struct resp_progress){0};

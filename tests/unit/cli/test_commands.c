@@ -325,7 +325,7 @@ static void ls_counts_the_issues_of_a_service(void **state)
 /* ── token ── */
 
 #define REVOKE  "> TOKEN LIST\n< [{'name':'ci','source':'store','rights':'read=*'}]\n> TOKEN REVOKE ci\n< 'OK'\n"
-#define REMAINS "> TOKEN REMAINS ci\n"
+#define REMAINS "> TOKEN LIST\n< []\n> SHARED\n< {}\n> TOKEN REMAINS ci\n"
 #define KEEP    REVOKE "revoked ci\n" REMAINS
 #define PURGE   REVOKE "revoked ci\n(1 s pass)\n" REMAINS
 #define CANNOT  "rollcall: cannot list what the token has left behind: "
@@ -356,9 +356,10 @@ static void a_revocation_lists_what_the_token_has_left_behind(void **state)
                 "  instance web a address=10.0.0.5 port=80\n"
                 "rollcall: to remove these, repeat the command with --purge\n");
     expect("token revoke ci --json", CLI_OK,
-           REVOKE REMAINS "< [{'kind':'hold'}]\n..."
-                          "{\"event\":\"token_revoked\",\"name\":\"ci\",\"remains\":[{\"kind\":\"hold\"}],"
-                          "\"purged\":false}\n");
+           REVOKE REMAINS
+           "< [{'kind':'hold'}]\n..."
+           "{\"event\":\"token_revoked\",\"name\":\"ci\",\"grants\":[],\"remains\":[{\"kind\":\"hold\"}],"
+           "\"purged\":false}\n");
 }
 
 static void a_failure_to_list_is_an_error_only_with_purge(void **state)
@@ -402,7 +403,7 @@ static void a_purge_continues_after_a_full_list(void **state)
     buf_puts(&script, "]\n...");
     for (int i = 0; i < TOKEN_REMAINS_MAX; i++)
         buf_puts(&script, "> DEREGISTER web a RELEASE\n< 1\n");
-    buf_puts(&script, REMAINS "< []\n");
+    buf_puts(&script, "> TOKEN REMAINS ci\n< []\n");
     expect("token revoke ci --purge", CLI_OK, buf_cstr(&script));
     buf_fini(&script);
 }

@@ -271,7 +271,7 @@ static int restrict_inherited_checks(struct consul_draft *d, const struct http_c
             continue;
         if (in->author == NULL || author_reach(old_author) < author_reach(in->author))
             in->author = old_author;
-        if (!http_is_allowed(call, RIGHT_ADMIN, NULL) && moves_secrets(c, old, in))
+        if (moves_secrets(c, old, in) && !http_is_allowed(call, RIGHT_OPERATOR, NULL))
             return err_set(
                 &d->error, ERR_BADARG,
                 "Cannot change the address or port: check %zu has secrets; repeat it, or add ?replace-existing-checks",
@@ -367,6 +367,8 @@ int consul_draft_build(struct consul_draft *d, const struct http_call *call, str
     }
     in.id = id;
     in.author = access_author(&call->access, in.author, author_buffer);
+    if (!d->is_copy) /* A client that only adds or removes a check does not vouch for the address. */
+        in.credential = access_credential(&call->access);
     set_origin(d, server, client, &in);
     in.lease_ms = d->is_copy ? d->old->spec->lease_ms : 0;
     return publish_spec_new(server->deps->publisher, d->service, &in, out, &d->error);

@@ -224,6 +224,7 @@ int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct er
     h->output = main_loop_slices(deps->main_loop, SLICES_OUTPUT);
     h->handshakes = (struct handshakes){h->loop, main_loop_slices(deps->main_loop, SLICES_HANDSHAKE), peer_handshake};
     h->core = deps->core;
+    h->operators = deps->daemon.operators;
     h->key = random_u64();
     h->server = (struct http_server){
         .deps = parts,

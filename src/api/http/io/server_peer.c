@@ -128,7 +128,7 @@ static void start(struct httpd *h, struct MHD_Connection *connection, void **pee
     list_init(&p->handshaking);
     list_init(&p->link);
     list_push(&h->connections, &p->link);
-    acl_identify(fd, &p->client);
+    acl_identify(fd, &h->operators, &p->client);
     if (admission_add(&h->admission, &p->admission, p->client.address) != 0)
         peer_close(p);
     if (peer_is_tls(connection))

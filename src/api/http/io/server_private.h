@@ -75,6 +75,7 @@ struct httpd {
     struct slices *requests, *output;
     struct core *core;
     struct http_server server;
+    struct operator_test operators;
     const struct config_http *config;
     struct httpd_counts counts;
     struct httpd_daemon daemons[N_DAEMONS];

@@ -332,6 +332,11 @@ static bool takes_row(const struct api_type *t, const char *key)
     return !has_member(t->members, key) && !has_member(t->shared, key) && !has_word(t->omitted, key);
 }
 
+static bool takes_attribute(const struct api_type *t, enum attribute_id id)
+{
+    return t->has_attributes && !attribute_table[id].is_hidden && takes_row(t, attribute_table[id].name);
+}
+
 static void write_members(struct json *j, const struct api_member *members)
 {
     char name[SCHEMA_WORD_SIZE];
@@ -352,7 +357,7 @@ static void add_properties(struct json *j, const struct api_type *t)
         if (takes_row(t, t->fields->rows[i].key))
             write_field(j, &t->fields->rows[i], t->is_closed);
     ATTRIBUTE_FOREACH (id)
-        if (t->has_attributes && takes_row(t, attribute_table[id].name))
+        if (takes_attribute(t, id))
             write_shown_attribute(j, id);
     json_close(j, '}');
 }
@@ -377,7 +382,7 @@ static void add_required(struct json *j, const struct api_type *t)
     write_required_names(j, t->members);
     write_required_names(j, t->shared);
     ATTRIBUTE_FOREACH (id)
-        if (t->has_attributes && takes_row(t, attribute_table[id].name))
+        if (takes_attribute(t, id))
             json_text(j, NULL, attribute_table[id].name);
     if (j->has_member)
         json_close(j, ']');

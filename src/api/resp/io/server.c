@@ -279,6 +279,7 @@ int protocol_server_new(const struct protocol_module_deps *deps, const struct co
     c->requests = main_loop_slices(deps->main_loop, SLICES_REQUEST);
     c->output = main_loop_slices(deps->main_loop, SLICES_OUTPUT);
     c->core = deps->core;
+    c->operators = deps->daemon.operators;
     c->request_tag = core_add_reply_handler(deps->core, on_reply, c);
     c->shared = (struct command_server){
         .registry = parts->registry,

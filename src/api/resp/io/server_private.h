@@ -71,6 +71,7 @@ struct protocol_server {
     struct core *core;
     uint64_t request_tag; /* request ID bits that route replies here; from core_add_reply_handler */
     struct command_server shared;
+    struct operator_test operators;
     struct protocol_counts counts;
     struct conn_slot *slots; /* owned array of n_slots entries */
     uint32_t n_slots, free_slot, n_conns, n_watching;

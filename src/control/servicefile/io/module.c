@@ -118,16 +118,18 @@ static int parse(struct services *v, const char *name, const char *text, size_t 
 
 /* Parses a file that has changed, and updates the set. An invalid file is reported, and is no error here. Returns 0 or
  * ERR_NOMEM. */
-static int load_file(struct dir_scan *r, const char *name, const char *text, size_t len, uint64_t hash)
+static int load_file(struct dir_scan *r, const struct services_file *f)
 {
     struct services *v = r->v;
+    const char *name = f->name;
+    uint64_t hash = hash_bytes(f->text, f->len, 0);
     bool is_unchanged = static_set_is_unchanged(v->set, name, hash);
     struct service_file content;
     struct buf warnings = {0};
     struct err e;
     if (is_unchanged && !v->is_forced)
         return 0;
-    int rc = parse(v, name, text, len, &content, &warnings, &e);
+    int rc = parse(v, name, f->text, f->len, &content, &warnings, &e);
     if (rc == 0) {
         bool is_new;
         rc = static_set_put(v->set, name, hash, &content, &is_new);
@@ -137,6 +139,7 @@ static int load_file(struct dir_scan *r, const char *name, const char *text, siz
             log_file("changed", name, static_set_n_defined(v->set, name));
         log_warnings(&warnings);
     } else if (rc != ERR_NOMEM) {
+        services_file_conceal(f, &e);
         report_file_error(v, name, e.text);
         rc = static_set_invalidate(v->set, name, hash);
     }
@@ -168,7 +171,7 @@ static int on_file(void *arg, const struct services_file *f)
     if (rc != 0)
         return rc;
     if (f->text != NULL)
-        return load_file(r, name, f->text, f->len, hash_bytes(f->text, f->len, 0));
+        return load_file(r, f);
     uint64_t hash = hash_text(error->text, 1); /* hash the error so that a new one is logged */
     if (!static_set_is_unchanged(r->v->set, name, hash) || r->v->is_forced)
         report_file_error(r->v, name, error->text);

@@ -22,6 +22,7 @@
 #include <sys/inotify.h>
 #include <unistd.h>
 
+#include "base/array.h"
 #include "base/buf.h"
 #include "base/hash.h"
 #include "base/io/file.h"
@@ -96,10 +97,24 @@ static int visit_file(int dir, const char *name, services_file_fn *each, void *a
     } else {
         f.text = text.len > 0 ? (const char *)text.data : "";
         f.len = text.len;
+        struct stat entry;
+        bool is_listed = fstatat(dir, name, &entry, AT_SYMLINK_NOFOLLOW) == 0;
+        f.is_link = !is_listed || entry.st_ino != f.stat.st_ino; /* It may have been swapped since it was opened. */
     }
     rc = each(arg, &f);
     buf_fini(&text);
     return rc;
+}
+
+void services_file_conceal(const struct services_file *f, struct err *e)
+{
+    static const char *const keys[] = {"\"service\"", "\"services\"", "\"check\"", "\"checks\""};
+    if (!f->is_link || e->code != ERR_BADARG)
+        return;
+    for (size_t i = 0; i < ARRAY_LEN(keys); i++)
+        if (memmem(f->text, f->len, keys[i], strlen(keys[i])) != NULL)
+            return;
+    err_set(e, ERR_BADARG, "%.180s: the link leads to a file without \"service\" or \"services\"", f->name);
 }
 
 /* Lists the service files in name order, like scandir. `dir` is the open directory at `path`. */

@@ -20,7 +20,11 @@ struct services_file {
     size_t len;
     struct stat stat; /* of the file that `text` was read from */
     struct err error; /* why the file is unreadable */
+    bool is_link;
 };
+/* Replaces a parser's error about `f` by one that quotes nothing, if `f` is a link to some other kind of file. Whoever
+ * has created the link may not be allowed to read that. */
+void services_file_conceal(const struct services_file *f, struct err *e);
 typedef int services_file_fn(void *arg, const struct services_file *f);
 /* Calls `each` for every service file in name order, skipping files deleted meanwhile. An error from `each` stops the
  * scan and is returned. Otherwise returns 0, ERR_NOTFOUND if the directory does not exist, ERR_IO or ERR_LIMIT if it

@@ -17,6 +17,7 @@
 #include "control/sync/io/reconciler.h"
 #include "control/sync/options.h"
 #include "platform/config/digest.h"
+#include "platform/config/shared.h"
 #include "platform/etcd/options.h"
 #include "platform/sys/random.h"
 #include "platform/sys/secret.h"
@@ -321,6 +322,20 @@ static void stop(void *self)
     buf_fini(&m->digest);
 }
 
+static size_t len_without_slash(const char *url)
+{
+    size_t len = strlen(url);
+    return len > 0 && url[len - 1] == '/' ? len - 1 : len;
+}
+
+/* Returns whether the node's own configuration names the URL of the import, which may come from the shared settings. */
+static bool is_local_url(const struct config *c, const char *url)
+{
+    const char *local = cstr_or_empty(shared_local_value(c, &consul_section, "import"));
+    size_t len = len_without_slash(url);
+    return len_without_slash(local) == len && strncmp(local, url, len) == 0;
+}
+
 /* Starts, restarts or ends the import. The keys outlast a reload. Returns 0 or ERR_NOMEM. */
 static int follow(struct consul_import *m, const struct module_settings *settings)
 {
@@ -356,7 +371,12 @@ static int follow(struct consul_import *m, const struct module_settings *setting
                                            .arg = m};
     consul_watch_free(m->watch);
     m->watch = NULL;
-    return consul_watch_new(&o, &m->watch);
+    if (files->token == NULL || is_local_url(settings->config, url))
+        return consul_watch_new(&o, &m->watch);
+    /* Without the token, Consul would list too little, and the import would remove the rest. */
+    on_done(m, "[consul] token_file is sent only to a URL in this node's own configuration; if the shared one is "
+               "right, also set it as [consul] import in rollcalld.conf, and reload");
+    return 0;
 }
 
 /* ── module ── */

@@ -55,7 +55,7 @@ static int reject(struct registry *r, struct op *op, int code, const char *reaso
 static bool is_renewal(const struct op *op)
 {
     const struct entry *e = op->entry;
-    if (op_resulting_drains(op) != e->pub.drains || holder_is_superseded(e, op->holder))
+    if (op_resulting_drains(op) != e->pub.drains || op_is_superseded(op))
         return false;
     if (op->cause == OP_REGISTER)
         return e->pub.state != STATE_LOST && spec_equal(e->pub.spec, op->spec);
@@ -118,7 +118,7 @@ static bool needs_sync(const struct op *op)
     if (op->cause == OP_REGISTER) /* Confirming an identical registration requires an up-to-date replica. */
         return entry_is_registered(e) && is_renewal(op) && !needs_rewrite(op);
     bool is_repeated_drain = op->cause == OP_DRAIN && op_resulting_drains(op) == e->pub.drains;
-    return !entry_is_registered(e) || is_repeated_drain || holder_is_superseded(e, op->holder);
+    return !entry_is_registered(e) || is_repeated_drain || op_is_superseded(op);
 }
 
 /* Recognizes a Consul registration with a loopback check that runs on its owner's host but records no node, because
@@ -168,7 +168,7 @@ static bool has_waited_too_long(const struct op *op, uint64_t now_ms)
 static void note_refused_renewal(const struct op *op, uint64_t now_ms)
 {
     struct entry *e = op->entry;
-    bool renews = op->cause == OP_RENEW && !holder_is_superseded(e, op->holder);
+    bool renews = op->cause == OP_RENEW && !op_is_superseded(op);
     bool registers = op->cause == OP_REGISTER && spec_same_endpoint(e->pub.spec, op->spec);
     if (!renews && !registers)
         return;

@@ -8,6 +8,7 @@
 #include "base/minmax.h"
 #include "model/registry/emit.h"
 #include "model/registry/health/checks.h"
+#include "model/registry/lease/holder.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"
 
@@ -183,20 +184,6 @@ const char *instance_silence_reason(const struct instance *i)
     return "its client is silent; it stays because its port is open and it cannot be spared";
 }
 
-void registry_set_rights(struct registry *r, registry_may_write_fn *fn, void *arg)
-{
-    r->may_write = fn;
-    r->may_write_arg = arg;
-}
-
-static bool is_revoked(const struct registry *r, const struct instance *i)
-{
-    char token[KEEPER_MAX + 1];
-    if (r->may_write == NULL || !spec_has_keeper(i->spec))
-        return false;
-    return !r->may_write(r->may_write_arg, spec_keeper_token(i->spec, token), i->service->name);
-}
-
 /* Returns whether a silent instance is to stay registered. */
 static bool should_stay(struct registry *r, struct entry *e, uint64_t now_ms)
 {
@@ -208,7 +195,7 @@ static bool should_stay(struct registry *r, struct entry *e, uint64_t now_ms)
     bool is_healthy = instance_is_healthy(i) && instance_state_is_served(entry_health(e, now_ms));
     if (!is_healthy || has_failing_check(i, true)) /* The agent's last word outweighs an open port. */
         return false;
-    if (is_revoked(r, i) || checks->extended_s >= SILENCE_MAX_S)
+    if (registrant_is_revoked(i) || checks->extended_s >= SILENCE_MAX_S)
         return false;
     if (spec_is_checked_by_server(i->spec, i->service->policy.check))
         return true;

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/must.h"
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "model/registry/store.h"
 
@@ -14,6 +15,7 @@
 #define HEX_DIGITS      "0123456789abcdef"
 #define VALID           " valid "
 #define REVOKED         " revoked"
+#define BY              " #by "
 
 int token_name_check(const char *name, struct err *e)
 {
@@ -36,19 +38,19 @@ bool token_has_hash(const struct stored_token *t, const char *hash)
     return strlen(hash) == TOKEN_HASH_LEN && memcmp(t->hash, hash, TOKEN_HASH_LEN) == 0;
 }
 
-bool token_had_hash(const struct stored_token *t, const char *hash)
+bool token_had_hash(const struct stored_token *t, const char *digits, size_t len)
 {
     for (size_t i = 0; i < t->n_ended; i++)
-        if (memcmp(t->ended + i * TOKEN_ENDED_LEN + 1, hash, TOKEN_ENDED_DIGITS) == 0)
+        if (strncmp(t->ended + i * TOKEN_ENDED_LEN + 1, digits, len) == 0)
             return true;
     return false;
 }
 
 struct registry_setting token_encode(const struct stored_token *t, char value[TOKEN_VALUE_MAX])
 {
-    int len = snprintf(value, TOKEN_VALUE_MAX, "%" PRIu64 " %.*s%.*s%s%.*s", t->time_us, TOKEN_HASH_LEN, t->hash,
+    int len = snprintf(value, TOKEN_VALUE_MAX, "%" PRIu64 " %.*s%.*s%s%.*s%s%s", t->time_us, TOKEN_HASH_LEN, t->hash,
                        (int)(t->n_ended * TOKEN_ENDED_LEN), t->ended, t->is_revoked ? REVOKED : VALID,
-                       (int)t->rights_len, t->rights);
+                       (int)t->rights_len, t->rights, t->author[0] != '\0' ? BY : "", t->author);
     must(len < TOKEN_VALUE_MAX);
     return (struct registry_setting){.kind = SETTING_TOKEN, .key = t->name, .value = value, .len = (size_t)len};
 }
@@ -97,6 +99,11 @@ static bool decode_value(const struct registry_setting *s, struct stored_token *
     const char *rights = state + strlen(VALID);
     out->rights = s->value + (rights - text);
     out->rights_len = strlen(rights);
+    const char *by = strstr(rights, BY);
+    if (by != NULL) {
+        out->rights_len = (size_t)(by - rights);
+        CSTR_COPY(out->author, by + strlen(BY));
+    }
     return out->rights_len > 0 && out->rights_len <= TOKEN_RIGHTS_MAX;
 }
 

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "model/registry/emit.h"
 
 const struct setting_handler token_handler = {.conflict = "another client has just changed this token; try again"};
@@ -32,7 +33,7 @@ static int check_secret_is_unused(const struct registry *r, const struct token_r
     uint64_t cursor = 0;
     const struct stored_token *t;
     while ((t = registry_next_token(r, &cursor)) != NULL) {
-        if (token_had_hash(t, q->hash))
+        if (token_had_hash(t, q->hash, TOKEN_ENDED_DIGITS))
             return err_set(e, ERR_BADARG, "this secret was revoked or replaced as token \"%s\"; use a new one",
                            t->name);
         if (!token_has_hash(t, q->hash))
@@ -67,6 +68,8 @@ static int check_arguments(const struct token_request *q, struct err *e)
     if (q->action != TOKEN_REVOKE && (q->rights[0] == '\0' || strlen(q->rights) > TOKEN_RIGHTS_MAX))
         return err_set(e, ERR_BADARG, "the rights must have 1 to %d bytes; use prefixes such as api-*",
                        TOKEN_RIGHTS_MAX);
+    if (q->action != TOKEN_REVOKE && strchr(q->rights, '#') != NULL) /* They could name a false author. */
+        return err_set(e, ERR_BADARG, "the rights must not contain '#'");
     return 0;
 }
 
@@ -97,6 +100,7 @@ static int new_value(const struct registry *r, const struct token_request *q, st
                        q->name);
     out->rights = q->rights;
     out->rights_len = strlen(q->rights);
+    CSTR_COPY(out->author, cstr_or_empty(q->author));
     return check_secret_is_unused(r, q, e);
 }
 

@@ -1,13 +1,13 @@
 /* A stored token is a setting of the kind SETTING_TOKEN. Its key is the token's name, and its value is one of:
  *
- *     TIME HASH[,ENDED]... valid RIGHTS...
+ *     TIME HASH[,ENDED]... valid RIGHTS...[ #by AUTHOR]
  *     TIME HASH[,ENDED]... revoked
  *
  * TIME is the Unix time of the change in microseconds. It increases with each change of a name, so that a node can tell
  * that a restored etcd has an older value. A revocation is a value and not a deletion for the same reason, and so that
  * a backup cannot undo it. HASH is the SHA-256 digest of the secret. Each ENDED is the start of the digest of an
- * earlier secret of the name, newest first, which cannot be used again. The registry does not interpret the rights; see
- * model/access/access.h. */
+ * earlier secret of the name, newest first, which cannot be used again. AUTHOR is the token that has created this one;
+ * an older release reads it as a comment. The registry does not interpret the rights; see model/access/access.h. */
 #ifndef MODEL_REGISTRY_TOKEN_TOKEN_H
 #define MODEL_REGISTRY_TOKEN_TOKEN_H
 
@@ -21,7 +21,7 @@
 #define TOKEN_ENDED_MAX    32 /* earlier secrets that a name remembers */
 #define TOKEN_ENDED_DIGITS 16
 #define TOKEN_ENDED_LEN    (1 + TOKEN_ENDED_DIGITS) /* with its comma */
-#define TOKEN_VALUE_MAX    (TOKEN_HASH_LEN + TOKEN_ENDED_MAX * TOKEN_ENDED_LEN + TOKEN_RIGHTS_MAX + 32)
+#define TOKEN_VALUE_MAX    (TOKEN_HASH_LEN + TOKEN_ENDED_MAX * TOKEN_ENDED_LEN + TOKEN_RIGHTS_MAX + TOKEN_NAME_MAX + 40)
 #define TOKEN_REMAINS_MAX  10000     /* items in a reply to TOKEN REMAINS */
 #define STORED_TOKENS_MAX  5000      /* names, including revoked ones; at the limit, the oldest revocation is deleted */
 #define PASSWORD_NAME      "default" /* the password's token name, which is the default user of Redis clients */
@@ -36,6 +36,7 @@ struct stored_token {
     size_t rights_len;  /* 0 if the token is revoked */
     const char *ended;  /* `n_ended` items of TOKEN_ENDED_LEN bytes each */
     size_t n_ended;
+    char author[TOKEN_NAME_MAX + 1]; /* "" if it is not recorded */
     uint64_t time_us;
     bool is_revoked;
 };
@@ -52,6 +53,7 @@ struct token_request {
     const char *name;
     const char *hash;   /* For TOKEN_REVOKE, it is NULL unless an unknown name must be recorded as revoked. */
     const char *rights; /* NULL for TOKEN_REVOKE. */
+    const char *author; /* the name to record as that of the token's creator, or NULL */
     uint64_t wall_us;
 };
 
@@ -71,7 +73,8 @@ const struct stored_token *registry_next_token(const struct registry *r, uint64_
 const struct stored_token *registry_token(const struct registry *r, const char *name);
 /* Returns whether the token has this hash, which is NUL-terminated. */
 bool token_has_hash(const struct stored_token *t, const char *hash);
-/* Returns whether this valid hash is that of an earlier secret of the token's name. */
-bool token_had_hash(const struct stored_token *t, const char *hash);
+/* Returns whether an earlier secret of the token's name has a hash that starts with these `len` digits. `len` is at
+ * most TOKEN_ENDED_DIGITS. */
+bool token_had_hash(const struct stored_token *t, const char *digits, size_t len);
 
 #endif

@@ -5,11 +5,11 @@
 
 #include "base/hash.h"
 #include "base/must.h"
-#include "base/text/cstr.h"
 #include "model/registry/cluster/host.h"
 #include "model/registry/emit.h"
 #include "model/registry/entry.h"
 #include "model/registry/health/checks.h"
+#include "model/registry/lease/holder.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/lease/session.h"
 #include "model/registry/private.h"
@@ -110,11 +110,11 @@ uint32_t op_resulting_drains(const struct op *op)
     return drains;
 }
 
-bool holder_is_superseded(const struct entry *e, const char *holder)
+bool op_is_superseded(const struct op *op)
 {
-    if (holder == NULL || !entry_is_registered(e) || e->is_static)
-        return false;
-    return !cstr_equal(attribute_text(e->pub.spec, ATTRIBUTE_HOLDER), holder);
+    if (op->cause == OP_RENEW && !op->is_proxied) /* The node that has proxied a renewal has judged it. */
+        return renewal_is_foreign(op->entry, op->holder, &op->actor);
+    return holder_is_superseded(op->entry, op->holder);
 }
 
 enum change_kind removal_kind(const struct op *op)

@@ -90,8 +90,8 @@ static inline bool op_is_internal(const struct op *op) /* Returns whether the re
 /* Returns the drains that the instance has once `op` is applied. A REGISTER comes from the successor of a stopping
  * client, unless it only amends the current spec. */
 uint32_t op_resulting_drains(const struct op *op);
-/* Returns whether a request names a `holder` (or NULL) whose registration another client has replaced. */
-bool holder_is_superseded(const struct entry *e, const char *holder);
+/* Returns whether the request is meant for a registration that another client has replaced (lease/holder.h). */
+bool op_is_superseded(const struct op *op);
 
 /* Allocates an operation, which the caller owns. Returns 0 or ERR_NOMEM. */
 int op_new(enum op_cause cause, struct entry *e, const struct event *request, struct op **out) MUST_CHECK;

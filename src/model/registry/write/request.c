@@ -11,6 +11,7 @@
 #include "base/must.h"
 #include "model/registry/emit.h"
 #include "model/registry/entry.h"
+#include "model/registry/lease/holder.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/session.h"
 #include "model/registry/names.h"
@@ -132,13 +133,21 @@ static bool can_renew_at_once(const struct registry *r, const struct entry *e)
     return !entry_has_waiting(e) && !has_pending_removal(e);
 }
 
+/* Like op_is_superseded, negated. The test of has_extra saves a call for most instances. */
+static bool is_own_renewal(const struct entry *e, const struct event *ev)
+{
+    if (ev->is_proxied || (ev->holder == NULL && !e->pub.spec->has_extra))
+        return true;
+    return !renewal_is_foreign(e, ev->holder, ev->actor);
+}
+
 int renew_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = entry_lookup(r, ev->service, ev->id, ev->u.renew.hash);
     int rc = effects_reserve(out, 2, 1);
     if (rc != 0)
         return rc;
-    if (e != NULL && can_renew_at_once(r, e) && !holder_is_superseded(e, ev->holder)) {
+    if (e != NULL && can_renew_at_once(r, e) && is_own_renewal(e, ev)) {
         lease_renew(r, e, false, now_ms, out);
         reply_renewed(r, ev->request, e, out);
         return 0;

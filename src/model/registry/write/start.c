@@ -13,6 +13,7 @@
 #include "model/registry/health/checks.h"
 #include "model/registry/health/flap.h"
 #include "model/registry/health/results.h"
+#include "model/registry/lease/holder.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/session.h"
 #include "model/registry/lease/silence.h"
@@ -266,18 +267,6 @@ static int report_start(struct registry *r, struct op *op, uint64_t now_ms, stru
     return 0;
 }
 
-/* Returns whether a client that has lost its ID to this registration may take it back. One without a holder has no
- * client whose end the server could notice, so it stays for its whole lease. */
-static bool has_given_way(const struct instance *i)
-{
-    if (i->state == STATE_LOST)
-        return true;
-    bool is_stopping = (i->drains & DRAIN_STOPPING) != 0;
-    bool is_unheard = i->is_silent || instance_is_overdue(i);
-    bool has_holder = attribute_count(i->spec, ATTRIBUTE_HOLDER) > 0;
-    return has_holder && (is_stopping || is_unheard);
-}
-
 /* Replies to a client whose registration another has replaced, and frees `op`. To that client, its own instance is
  * already drained and removed. */
 static int reply_superseded(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
@@ -288,7 +277,7 @@ static int reply_superseded(struct registry *r, struct op *op, uint64_t now_ms, 
     else if (op->cause == OP_DRAIN)
         reply_drained(r, op, now_ms, out);
     else
-        reply_error(r, out, op->request, has_given_way(&e->pub) ? ERR_NOLEASE : ERR_BLOCKED,
+        reply_error(r, out, op->request, holder_may_return(e, op->holder) ? ERR_NOLEASE : ERR_BLOCKED,
                     "another client has registered the id \"%s\"", e->pub.spec->id);
     op_free(r, op);
     return 0;
@@ -301,7 +290,7 @@ static int (*const starters[])(struct registry *, struct op *, uint64_t, struct 
 
 int request_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
-    if (holder_is_superseded(op->entry, op->holder))
+    if (op_is_superseded(op))
         return reply_superseded(r, op, now_ms, out);
     return starters[op->cause](r, op, now_ms, out);
 }

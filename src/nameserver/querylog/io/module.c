@@ -2,11 +2,9 @@
 
 #include "nameserver/querylog/io/module.h"
 
-#include <grp.h>
 #include <stdlib.h>
 
 #include "nameserver/querylog/io/dnstap.h"
-#include "nameserver/querylog/io/peer.h"
 #include "platform/sys/random.h"
 
 #define DRAIN_MS   5
@@ -18,7 +16,6 @@ struct querylog_state {
     struct querylog log;
     struct dnstap *dnstap; /* NULL if not configured */
     uint64_t dnstap_dropped, next_ms;
-    gid_t group; /* QUERYLOG_GROUP, or PEER_NO_GROUP */
 };
 
 #define AT(member) METRIC_MEMBER(struct querylog_state, member)
@@ -115,29 +112,11 @@ static void reloaded(void *self, const struct module_settings *settings)
     }
 }
 
-static bool is_operator(void *self, const struct access_client *client)
-{
-    const struct querylog_state *s = self;
-    return peer_is_operator(client->fd, s->group);
-}
-
-/* The lookup may block, so it is made only at startup. */
-static gid_t find_group(void)
-{
-    const struct group *group = getgrnam(QUERYLOG_GROUP);
-    if (group == NULL)
-        return PEER_NO_GROUP;
-    return group->gr_gid;
-}
-
 int querylog_module_start(struct querylog_state *s, const struct querylog_module_deps *deps,
                           const struct module_settings *settings, struct err *e)
 {
     const struct config *c = settings->config;
-    *s = (struct querylog_state){.deps = *deps,
-                                 .log = {.seed = random_u64(), .is_operator = is_operator, .arg = s},
-                                 .next_ms = UINT64_MAX,
-                                 .group = find_group()};
+    *s = (struct querylog_state){.deps = *deps, .log = {.seed = random_u64()}, .next_ms = UINT64_MAX};
     list_init(&s->log.readers);
     reloaded(s, settings);
     s->rings = calloc(deps->n_workers + 1, sizeof(struct query_ring *)); /* The array ends with NULL. */

@@ -122,11 +122,10 @@ def test_remote_client_cannot_use_the_shared_settings(server, tmp_path):
             remote = ("-s", f"{here.address}:5380")
             for verb in "apply", "diff":
                 assert "NOPERM" in s.cli(*remote, "config", verb, "-", stdin=settings, check=False).stderr
-            done = s.cli(*remote, "backup", "-")
-            assert "10.0.0.1" in done.stdout and "hunter2" not in done.stdout
-            assert "omits the shared settings" in done.stderr
-            done = s.cli(*remote, "restore", "-", stdin=complete)
-            assert "1 instance is already" in done.stdout and "shared settings: not restored" in done.stdout
+            done = s.cli(*remote, "backup", "-", check=False)
+            assert done.returncode == 1 and done.stdout == "" and "NOPERM" in done.stderr
+            done = s.cli(*remote, "restore", "-", stdin=complete, check=False)
+            assert "1 instance is already" in done.stdout and "shared settings are not restored" in done.stderr
 
 
 def test_allow_list(server, access, t):

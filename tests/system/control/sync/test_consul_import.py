@@ -295,6 +295,29 @@ def test_import_may_be_a_shared_setting(server, consul):
     wait_addresses(s, "consul", ["10.9.9.9"])
 
 
+@pytest.mark.invariant
+def test_token_goes_only_to_the_local_url(importer, consul, tmp_path):
+    def share(url):
+        s.cli("config", "apply", s.write("shared.conf", f"[consul]\nimport = {url}\n"))
+
+    token_file = tmp_path / "token"
+    write_secret(token_file, TOKEN)
+    with socket.create_server(("127.0.0.2", 0)) as backend, contextlib.closing(FakeConsul()) as other:
+        consul.add("web", "127.0.0.2", backend.getsockname()[1])
+        s = importer(f"token_file = {token_file}\n")
+        share(other.url)
+        assert "set it as [consul] import in rollcalld.conf" in wait_until(lambda: stall_reason(s))
+        wait_until(lambda: listed(s, "web")[0]["silent"])
+        assert addresses(s, "web") == ["127.0.0.2"] and other.requests == []
+        share(consul.url + "/")
+        catch_up(s, consul)
+        share(other.url)
+        s.write("rollcalld.conf", f"[consul]\nimport = {other.url}\ntoken_file = {token_file}\n")
+        reload(s)
+        catch_up(s, other)
+        assert {request[2] for request in consul.requests + other.requests} == {TOKEN}
+
+
 def test_token_in_the_url_is_rejected(server):
     with pytest.raises(ServerError, match="put the token in token_file") as error:
         server(config=f"[consul]\nimport = http://127.0.0.1:8500/?token={TOKEN}\n")

@@ -98,7 +98,7 @@ def test_only_one_of_two_racing_first_tokens_gets_the_name(server):
     assert sorted(succeeded) == [False, True] and [is_valid(s, "a"), is_valid(s, "b")] == succeeded
 
 
-@pytest.mark.parametrize("change", [["revoke", "app"], ["create", "app", "write=web", "--replace"]])
+@pytest.mark.parametrize("change", [["revoke", "app"], ["create", "app", "write=web", "--replace", "--yes"]])
 def test_revocation_reaches_open_connections(server, tmp_path, change):
     s = server()
     admin = Admin(s, tmp_path)

@@ -8,8 +8,9 @@ from stored_tokens import Admin, is_valid, login
 from waiting import wait_until
 
 LEFT = [("drain", "db", "real"), ("drain", "db", "stopped"), ("hold", "db", "gone"), ("host_drain", "10.0.0.7", None),
-        ("instance", "db", "long"), ("instance", "db", "primary"), ("instance", "db", "taken"),
-        ("override", "db", None), ("override", "db", "absent"), ("override", "db", "real"), ("silence", "db", None)]
+        ("instance", "db", "long"), ("instance", "db", "primary"), ("instance", "db", "renewable"),
+        ("instance", "db", "taken"), ("override", "db", None), ("override", "db", "absent"), ("override", "db", "real"),
+        ("silence", "db", None)]
 
 
 def send(s, secret, *lines):
@@ -26,7 +27,8 @@ def leave_things(admin, s):
     send(s, app2, *(f"REGISTER db 10.0.0.2 {i + 1} ID {id} TTL 0" for i, id in enumerate(ids)),
          "REGISTER db 10.0.0.2 9 ID stopped TTL 1h HOLDER h")
     send(s, app1, "REGISTER db 10.0.0.1 1 ID primary TTL 0", "REGISTER db 10.0.0.1 2 ID long TTL 1h",
-         "REGISTER db 10.0.0.1 3 ID short TTL 60s", "REGISTER db 10.0.0.1 4 ID taken TTL 0",
+         "REGISTER db 10.0.0.1 3 ID short TTL 60s HOLDER h", "REGISTER db 10.0.0.1 6 ID renewable TTL 60s",
+         "REGISTER db 10.0.0.1 4 ID taken TTL 0",
          "REGISTER web 10.0.0.1 5 ID a TTL 0", "OVERRIDE db real PRIORITY 9", "OVERRIDE db ANSWER one",
          "OVERRIDE db absent WEIGHT 2 FORCE", "OVERRIDE db shared WEIGHT 2", "DRAIN db real", "DRAIN db shared",
          "DRAIN db stopped HOLDER h", "DEREGISTER db gone HOLD 1h", "HOST 10.0.0.7 DRAIN", "SILENCE db 1h",

@@ -328,7 +328,7 @@ static void hello_chooses_the_protocol(void **state)
     expect("HELLO\n", "*18\r\n$6\r\nserver\r\n$8\r\nrollcall\r\n$7\r\nversion\r\n$5\r\n1.0.0\r\n$5\r\nproto\r\n:2\r\n$"
                       "2\r\nid\r\n:1\r\n"
                       "$4\r\nmode\r\n$10\r\nstandalone\r\n$4\r\nrole\r\n$6\r\nmaster\r\n$7\r\nmodules\r\n*0\r\n"
-                      "$17\r\nrollcall_protocol\r\n:1\r\n$13\r\nfeature_level\r\n:1\r\n");
+                      "$17\r\nrollcall_protocol\r\n:1\r\n$13\r\nfeature_level\r\n:2\r\n");
     expect_start("HELLO 3 SETNAME me\n", "%9\r\n$6\r\nserver\r\n");
     expect("CLIENT GETNAME\n", "$2\r\nme\r\n");
     expect_start("REGISTER web 10.0.0.5 80 ID a META k v\n", "*3");
@@ -551,7 +551,7 @@ static void token_list_has_the_clients_only_on_request(void **state)
     assert_null(strstr(protocol_exchange(&f, "TOKEN LIST HASHES\n"), "clients"));
     access_note_request(&f.client.access, f.time.mono_ms);
     protocol_advance(&f, 1500);
-    expect_start("TOKEN LIST USAGE\n", "*4\r\n*12\r\n");
+    expect_start("TOKEN LIST USAGE\n", "*4\r\n*14\r\n");
     expect_has("TOKEN LIST USAGE\n",
                "clients\r\n*1\r\n*4\r\n" FIELD("$7\r\naddress", "$8\r\n10.0.0.9") FIELD("$7\r\nidle_ms", ":1500"));
 }
@@ -571,10 +571,11 @@ static void expect_remains_of_ci(const char *expected)
 static void a_token_leaves_behind_its_lasting_instances(void **state)
 {
     use_token("ci");
-    protocol_exchange(&f, "REGISTER web 10.0.0.1 80 ID short TTL 60s\nREGISTER web 10.0.0.2 80 ID long TTL 61s\n"
+    protocol_exchange(&f, "REGISTER web 10.0.0.1 80 ID short TTL 60s HOLDER h\n"
+                          "REGISTER web 10.0.0.2 80 ID long TTL 61s HOLDER h\n"
                           "REGISTER web 10.0.0.3 80 ID permanent TTL 0\n"
                           "REGISTER web 10.0.0.4 80 ID drained TTL 10s HOLDER h\nDRAIN web drained\n"
-                          "REGISTER web 10.0.0.5 80 ID parked TTL 10s\n");
+                          "REGISTER web 10.0.0.5 80 ID parked TTL 10s HOLDER h\n");
     use_token("root");
     protocol_exchange(&f, "REGISTER web 10.0.0.6 80 ID other TTL 0\nHOST 10.0.0.5 DRAIN\nSILENCE web 1h\n");
     expect_remains_of_ci("*4 *12 kind instance service web id long address 10.0.0.2 port :80 lease_ms :61000 "

@@ -225,13 +225,13 @@ static void write_rights_are_found_by_client_and_by_name(void **state)
         access_login(&c, t, rows[i].secret);
         assert_int_equal(access_may_write_some(&c), rows[i].may_write);
     }
-    assert_true(access_name_may_write(t, "a", "web"));
-    assert_true(access_name_may_write(t, "a", "db"));
-    assert_true(access_name_may_write(t, "c", "db"));
-    assert_false(access_name_may_write(t, "a", "mail"));
-    assert_false(access_name_may_write(t, "b", "web"));
-    assert_false(access_name_may_write(t, "revoked", "web"));
-    assert_true(access_name_may_write(NULL, "anonymous", "web"));
+    assert_true(access_may_still_write(t, &(struct registrant){.name = "a"}, "web"));
+    assert_true(access_may_still_write(t, &(struct registrant){.name = "a"}, "db"));
+    assert_true(access_may_still_write(t, &(struct registrant){.name = "c"}, "db"));
+    assert_false(access_may_still_write(t, &(struct registrant){.name = "a"}, "mail"));
+    assert_false(access_may_still_write(t, &(struct registrant){.name = "b"}, "web"));
+    assert_false(access_may_still_write(t, &(struct registrant){.name = "revoked"}, "web"));
+    assert_true(access_may_still_write(NULL, &(struct registrant){.name = "anonymous"}, "web"));
     access_tokens_free(t);
 }
 

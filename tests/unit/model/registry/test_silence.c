@@ -225,9 +225,9 @@ static void failed_instances_count_against_sparing_a_silent_one(void **state)
     assert_true(is_served("a"));
 }
 
-static bool may_write(void *arg, const char *token, const char *service)
+static bool may_write(void *arg, const struct registrant *registrant, const char *service)
 {
-    assert_string_equal(token, "t");
+    assert_string_equal(registrant->name, "t");
     assert_string_equal(service, "web");
     return *(const bool *)arg;
 }

@@ -50,7 +50,7 @@ static void random_keys_do_not_displace_frequent_ones(void **state)
     assert_in_range(r.counts[slots[1]], 990, 1000);
 }
 
-static bool is_operator(void *arg, const struct access_client *client)
+static bool is_operator(void *arg, int fd)
 {
     return true;
 }
@@ -58,13 +58,12 @@ static bool is_operator(void *arg, const struct access_client *client)
 static void readers_are_limited_and_expire(void **state)
 {
     struct querylog q = {.seed = 1};
-    struct access_client client = {.is_local = true};
+    struct access_client client = {.is_local = true, .operators = &(struct operator_test){.is_operator = is_operator}};
     struct buf out = {.limit = 0};
     struct json j = json_begin(&out, false);
     struct writer w = writer_json(&j);
     struct err e;
     list_init(&q.readers);
-    q.is_operator = is_operator;
     access_login(&client, NULL, NULL);
     for (uint64_t ms = 0; ms < 100; ms++)
         assert_int_equal(querylog_poll(&q, &(struct querylog_request){"*", false, NULL, &client, ms}, &w, &e), 0);

@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #include <cmocka.h>
+#include <stdio.h>
 #include <string.h>
 
 #include "daemon/schema.h"
@@ -35,6 +36,55 @@ static void every_shared_option_is_portable_and_reloads(void **state)
     }
 }
 
+/* An admin, or a writer of etcd, chooses the shared values. None may make a node send a local secret elsewhere, run a
+ * program or open a file. Before you add an option here, find out which of these reasons holds for it. */
+static const struct {
+    const char *section, *keys, *reason;
+} classified[] = {
+    {"dns", "ttl ttl_min negative_ttl max_answers answer order on_empty protect_threshold protect_time", "a policy"},
+    {"dns", "region_threshold", "a policy"},
+    {"service", "ttl max_answers answer order on_empty protect_threshold protect_time min_instances", "a policy"},
+    {"region", "subnets fallback", "a policy"},
+    {"registry", "lease_default lease_min lease_max allow_permanent session_grace", "a policy"},
+    {"registry", "max_services max_instances", "a policy"},
+    {"etcd", "session max_staleness stale_after node_grace", "a policy"},
+    {"health", "flap_changes flap_window flap_hold", "a policy"},
+    {"http", "datacenter", "a policy"},
+    {"access", "anonymous", "rights, and no right reads a local file"},
+    {"dns", "failover", "it chooses among the node's own [forward] sections"},
+    {"service", "failover", "it chooses among the node's own [forward] sections"},
+    {"dns", "domain", "it directs the traffic of the server's clients, as every admin can; see docs/SECURITY.md"},
+    {"service", "virtual", "it directs the traffic of the server's clients, as every admin can; see docs/SECURITY.md"},
+    {"service", "check", "as in a registration, it names no file, and only a [script] that the node offers to clients"},
+    {"notify", "url server tls to from user format", "the section replaces the local one, with all its secrets"},
+    {"notify", "services tags events severity group_wait repeat_interval quiet_hours", "a policy"},
+    {"notify", "type", "exec needs a command, which is local"},
+    {"notify", "password_file secret_file", "the shared value is the secret itself"},
+    {"consul", "import", "the local token goes only to the local URL"},
+};
+
+static bool is_classified(const struct option *row)
+{
+    char word[64], keys[256];
+    snprintf(word, sizeof(word), " %s ", row->key);
+    for (size_t i = 0; i < ARRAY_LEN(classified); i++) {
+        snprintf(keys, sizeof(keys), " %s ", classified[i].keys);
+        if (strcmp(classified[i].section, row->section) == 0 && strstr(keys, word) != NULL)
+            return true;
+    }
+    return false;
+}
+
+static void every_shared_option_is_classified(void **state)
+{
+    for (size_t i = 0; i < daemon_schema.n_sections; i++) {
+        const struct config_section *s = daemon_schema.sections[i];
+        for (const struct option *row = s->rows; row < s->rows + s->n_rows; row++)
+            if (row->sharing != OPTION_LOCAL && !is_classified(row))
+                fail_msg("[%s] %s can be shared; say in this file why that is safe", row->section, row->key);
+    }
+}
+
 static void marking_a_row_does_not_share_a_path(void **state)
 {
     const struct option_type *const types[] = {&option_path, &option_files, &option_listen, &option_text,
@@ -58,7 +108,7 @@ static void text_is_written_as_it_is_read(void **state)
     struct buf out;
     buf_init(&out, 0);
     assert_int_equal(read_text(&daemon_schema, text, &shared, &e), 0);
-    shared_write(shared, true, &out);
+    shared_write(shared, SHARED_FORM_SECRETS, &out);
     assert_string_equal(buf_cstr(&out), text);
     buf_fini(&out);
     shared_free(shared);
@@ -198,6 +248,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_shared_option_is_portable_and_reloads),
+        cmocka_unit_test(every_shared_option_is_classified),
         cmocka_unit_test(marking_a_row_does_not_share_a_path),
         cmocka_unit_test(text_is_written_as_it_is_read),
         cmocka_unit_test(stored_form_starts_with_a_version),

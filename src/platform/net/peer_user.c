@@ -1,8 +1,11 @@
 /* A Unix socket carries the peer's credentials. For TCP, the socket table of sock_diag(7) gives the user of the peer's
- * socket, but not the groups. */
+ * socket, but not the groups.
+ *
+ * Any local user can aim a health check at the server, and choose what it sends. The server's own connections must
+ * therefore not count, although they have its user. */
 #include "config.h" /* _GNU_SOURCE */
 
-#include "nameserver/querylog/io/peer.h"
+#include "platform/net/peer_user.h"
 
 #include <dirent.h>
 #include <linux/inet_diag.h>
@@ -10,6 +13,7 @@
 #include <linux/sock_diag.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -46,7 +50,7 @@ static bool unix_peer_is_operator(int fd, gid_t group)
 {
     struct ucred peer;
     socklen_t len = sizeof(peer);
-    if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) != 0)
+    if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &len) != 0 || peer.pid == getpid())
         return false;
     if (is_operator_user(peer.uid))
         return true;
@@ -119,7 +123,13 @@ static bool may_be_own_socket(uint32_t inode)
     return is_own;
 }
 
-static bool tcp_peer_is_operator(int fd, const struct sockaddr_storage *local)
+/* Until it exits, the old process of an upgrade may have probes that wait in the queue of the shared listener. */
+static bool has_old_process(const struct peer_operators *o)
+{
+    return o->old_process != 0 && kill(o->old_process, 0) == 0;
+}
+
+static bool tcp_peer_is_operator(int fd, const struct sockaddr_storage *local, const struct peer_operators *o)
 {
     struct sockaddr_storage peer = {0};
     socklen_t len = sizeof(peer);
@@ -131,19 +141,18 @@ static bool tcp_peer_is_operator(int fd, const struct sockaddr_storage *local)
     /* A socket that its owner has closed appears as root's, and the kernel may return a listener instead of none. */
     if (found.idiag_inode == 0 || found.idiag_state == TCP_LISTEN)
         return false;
-    /* Any local user can aim a health check at this server, and read the check's output. */
     if (found.idiag_uid == geteuid())
-        return !may_be_own_socket(found.idiag_inode);
+        return !has_old_process(o) && !may_be_own_socket(found.idiag_inode);
     return is_operator_user(found.idiag_uid);
 }
 
-bool peer_is_operator(int fd, gid_t group)
+bool peer_is_operator(int fd, const struct peer_operators *o)
 {
     struct sockaddr_storage local = {0};
     socklen_t len = sizeof(local);
     if (getsockname(fd, (struct sockaddr *)&local, &len) != 0)
         return false;
     if (local.ss_family == AF_UNIX)
-        return unix_peer_is_operator(fd, group);
-    return tcp_peer_is_operator(fd, &local);
+        return unix_peer_is_operator(fd, o->group);
+    return tcp_peer_is_operator(fd, &local, o);
 }

@@ -1,0 +1,67 @@
+/* Every reader can see a HOLDER, and every writer can register it with another address. A renewal therefore counts only
+ * if it comes with the token of the registration too. */
+#include "model/registry/lease/holder.h"
+
+#include "base/text/cstr.h"
+#include "model/registry/private.h"
+
+void registry_set_rights(struct registry *r, registry_may_write_fn *fn, void *arg)
+{
+    r->may_write = fn;
+    r->may_write_arg = arg;
+}
+
+bool registrant_is_revoked(const struct instance *i)
+{
+    const struct registry *r = const_service_entry_of(i->service)->registry;
+    struct registrant registrant;
+    if (r->may_write == NULL || !spec_registrant(i->spec, &registrant))
+        return false;
+    return !r->may_write(r->may_write_arg, &registrant, i->service->name);
+}
+
+/* Returns the HOLDER of the entry's registration, or NULL. */
+static const char *holder_of(const struct entry *e)
+{
+    if (!entry_is_registered(e) || !e->pub.spec->has_extra)
+        return NULL;
+    return attribute_text(e->pub.spec, ATTRIBUTE_HOLDER);
+}
+
+bool holder_is_superseded(const struct entry *e, const char *holder)
+{
+    if (holder == NULL || !entry_is_registered(e) || e->is_static)
+        return false;
+    return !cstr_equal(holder_of(e), holder);
+}
+
+static bool has_other_token(const struct instance *i, const struct actor *actor)
+{
+    struct registrant registrant;
+    if (actor == NULL || actor->token[0] == '\0' || !spec_registrant(i->spec, &registrant))
+        return false;
+    return !registrant_is(&registrant, actor->token, actor->credential);
+}
+
+bool renewal_is_foreign(const struct entry *e, const char *holder, const struct actor *actor)
+{
+    if (holder_is_superseded(e, holder))
+        return true;
+    if (holder_of(e) == NULL || !has_other_token(&e->pub, actor))
+        return false;
+    /* A script may renew on behalf of a holder, but must not keep what a stolen token has registered. */
+    return holder != NULL || registrant_is_revoked(&e->pub);
+}
+
+bool holder_may_return(const struct entry *e, const char *holder)
+{
+    const struct instance *i = &e->pub;
+    if (!holder_is_superseded(e, holder)) /* Only the token differs, as after a rotation. */
+        return true;
+    if (i->state == STATE_LOST || registrant_is_revoked(i))
+        return true;
+    if (holder_of(e) == NULL) /* The server could not notice the end of its client. */
+        return false;
+    bool is_stopping = (i->drains & DRAIN_STOPPING) != 0;
+    return is_stopping || i->is_silent || instance_is_overdue(i);
+}

@@ -1,0 +1,17 @@
+/* Decides whose registration an instance is. See "Whose registration it is" in docs/design/lease-client.md. */
+#ifndef MODEL_REGISTRY_LEASE_HOLDER_H
+#define MODEL_REGISTRY_LEASE_HOLDER_H
+
+#include "model/registry/entry.h"
+
+/* Returns whether the token that has registered the instance has since been revoked or replaced, or has lost its right
+ * to the service. This searches all tokens. */
+bool registrant_is_revoked(const struct instance *i);
+/* Returns whether a request names a `holder` (or NULL) whose registration another client has replaced. */
+bool holder_is_superseded(const struct entry *e, const char *holder);
+/* Returns whether a RENEW would prolong a registration that is not the client's own. `actor` may be NULL. */
+bool renewal_is_foreign(const struct entry *e, const char *holder, const struct actor *actor);
+/* Returns whether a client whose renewal is foreign may register again, instead of waiting for the lease to end. */
+bool holder_may_return(const struct entry *e, const char *holder);
+
+#endif

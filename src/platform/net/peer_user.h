@@ -1,0 +1,20 @@
+/* Asks the kernel which user of this host is at the other end of a connection. */
+#ifndef PLATFORM_NET_PEER_USER_H
+#define PLATFORM_NET_PEER_USER_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+#define PEER_NO_GROUP ((gid_t)-1)
+
+struct peer_operators {
+    gid_t group;       /* or PEER_NO_GROUP */
+    pid_t old_process; /* the server that this process has replaced, or 0 */
+};
+
+/* Returns true if the peer of a connected socket is root or the server's own user or, on a Unix socket, a member of
+ * the group. Returns false for another host or network namespace, for a connection that may be the server's own, and
+ * after any error. */
+bool peer_is_operator(int fd, const struct peer_operators *o);
+
+#endif
