@@ -595,7 +595,8 @@ void invariants_init(struct invariants *t, struct nodes *nodes)
         strcpy(name, c->name);
         c->key_len = (size_t)snprintf(c->key, sizeof(c->key), "%sinstances/%s", nodes->options.prefix, name);
     }
-    nodes->callbacks = (struct node_callbacks){t, on_request, on_reply, on_change, on_log, NULL};
+    nodes->callbacks =
+        (struct node_callbacks){.arg = t, .request = on_request, .reply = on_reply, .change = on_change, .log = on_log};
 }
 
 void invariants_fini(struct invariants *t)

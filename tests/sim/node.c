@@ -37,7 +37,7 @@ struct simulated_probe {
     struct vtimer timer;
     struct list link;
     uint64_t id;
-    const char *failure;
+    struct probe_result result;
 };
 
 static void free_probe(struct simulated_probe *p)
@@ -51,27 +51,38 @@ static void on_probe_done(struct vtimer *t)
 {
     struct simulated_probe *p = CONTAINER_OF(t, struct simulated_probe, timer);
     struct node *n = CONTAINER_OF(t->host, struct node, host);
-    const struct probe_result result = sample_result(p->failure != NULL ? CHECK_CRITICAL : CHECK_PASSING, p->failure);
-    core_probe_done(n->core, p->id, &result, &n->time);
+    core_probe_done(n->core, p->id, &p->result, &n->time);
     free_probe(p);
+}
+
+/* Asks the test for the result of a probe, and returns its duration in ms. */
+static uint32_t answer_probe(const struct node *n, const struct probe_job *job, struct probe_result *out)
+{
+    const struct node_callbacks *callbacks = &n->all->callbacks;
+    if (callbacks->probe_in_detail != NULL)
+        return callbacks->probe_in_detail(callbacks->arg, job, out);
+    const char *failure = callbacks->probe(callbacks->arg, n, job);
+    *out = sample_result(failure != NULL ? CHECK_CRITICAL : CHECK_PASSING, failure);
+    bool is_slow = failure != NULL && strcmp(failure, PROBE_TIMEOUT) == 0;
+    if (!is_slow)
+        return 1;
+    return job->connect_timeout_ms != 0 ? job->connect_timeout_ms : job->check_spec->timeout_ms;
 }
 
 static void on_probe(void *arg, const struct probe_job *job)
 {
     struct node *n = arg;
-    if (n->all->callbacks.probe == NULL) {
+    if (n->all->callbacks.probe == NULL && n->all->callbacks.probe_in_detail == NULL) {
         core_probe_done(n->core, job->probe, &(struct probe_result){.summary = ""}, &n->time);
         return;
     }
     struct simulated_probe *p = calloc(1, sizeof(*p));
     must(p != NULL);
     p->id = job->probe;
-    p->failure = n->all->callbacks.probe(n->all->callbacks.arg, n, job);
-    bool is_slow = p->failure != NULL && strcmp(p->failure, PROBE_TIMEOUT) == 0;
+    uint32_t duration_ms = answer_probe(n, job, &p->result);
     list_push(&n->probes, &p->link);
     vtimer_init(&p->timer, n->all->time, &n->host, on_probe_done);
-    uint32_t timeout_ms = job->connect_timeout_ms != 0 ? job->connect_timeout_ms : job->check_spec->timeout_ms;
-    vtimer_arm(&p->timer, (is_slow ? timeout_ms : 1) * UINT64_C(1000));
+    vtimer_arm(&p->timer, duration_ms * UINT64_C(1000));
 }
 
 static void on_changed(void *arg)
@@ -88,7 +99,7 @@ static void on_change(void *arg, const struct effect *change)
 static bool is_stalled(void *arg)
 {
     const struct node *n = arg;
-    return cluster_is_stalled(n->cluster, node_boot_ms(n));
+    return n->cluster != NULL && cluster_is_stalled(n->cluster, node_boot_ms(n));
 }
 
 static void on_log(void *arg, int level, const char *event, const char *subject, const char *reason)
@@ -116,6 +127,17 @@ static void read_clocks(struct node *n)
     n->time.wall_us = WALL_US + n->all->time->now_us;
 }
 
+static void begin_cluster_iteration(struct node *n)
+{
+    cluster_begin(n->cluster, n->time.mono_ms, n->time.wall_us);
+    if (cluster_is_superseded(n->cluster))
+        vtimer_arm(&n->exit_timer, 0); /* A newer process has taken the node name; exit, as the daemon does. */
+    core_begin(n->core, &n->time);
+    n->is_in_overlay = true;
+    cluster_run_checks(n->cluster, n->core, &n->time);
+    n->is_in_overlay = false;
+}
+
 static void begin_iteration(struct vhost *h)
 {
     struct node *n = CONTAINER_OF(h, struct node, host);
@@ -125,13 +147,10 @@ static void begin_iteration(struct vhost *h)
     n->is_wake_pending = false;
     n->n_iterations++;
     read_clocks(n);
-    cluster_begin(n->cluster, n->time.mono_ms, n->time.wall_us);
-    if (cluster_is_superseded(n->cluster))
-        vtimer_arm(&n->exit_timer, 0); /* A newer process has taken the node name; exit, as the daemon does. */
-    core_begin(n->core, &n->time);
-    n->is_in_overlay = true;
-    cluster_run_checks(n->cluster, n->core, &n->time);
-    n->is_in_overlay = false;
+    if (n->cluster != NULL)
+        begin_cluster_iteration(n);
+    else
+        core_begin(n->core, &n->time);
     vtimer_arm(&n->end, rng_below(&n->all->rng, ITERATION_MAX_US));
     if (n->is_stop_pending)
         vhost_stop(h);
@@ -152,10 +171,14 @@ static void end_iteration(struct vtimer *t)
 {
     struct node *n = CONTAINER_OF(t, struct node, end);
     core_tick(n->core, &n->time);
+    if (n->all->callbacks.ticked != NULL)
+        n->all->callbacks.ticked(n->all->callbacks.arg, n);
     n->is_in_iteration = false;
-    uint64_t wait_ms = ms_until(core_next_ms(n->core), n->time.now_ms),
-             cluster_wait_ms = ms_until(cluster_next_ms(n->cluster), n->time.mono_ms);
-    wait_ms = n->is_wake_pending ? 0 : cluster_wait_ms < wait_ms ? cluster_wait_ms : wait_ms;
+    uint64_t wait_ms = ms_until(core_next_ms(n->core), n->time.now_ms);
+    if (n->cluster != NULL)
+        wait_ms = clock_earlier(wait_ms, ms_until(cluster_next_ms(n->cluster), n->time.mono_ms));
+    if (n->is_wake_pending)
+        wait_ms = 0;
     vtimer_arm(&n->wake, wait_ms < SLEEP_US / 1000 ? wait_ms * 1000 + 10 : SLEEP_US);
 }
 
@@ -185,13 +208,13 @@ static void configure(struct publisher *p, uint64_t now_ms)
     must(rc == 0);
 }
 
-static void make_core(struct node *n)
+static void make_core(struct node *n, struct store *store, uint64_t first_revision)
 {
     static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
     const struct core_callbacks callbacks = {
         .arg = n, .probe = on_probe, .changed = on_changed, .change = on_change, .is_stalled = is_stalled};
     uint64_t seed = rng_u64(&n->all->rng), now_ms = n->clock.now_ms;
-    int rc = registry_new(&n->all->registry, &policy, 0, seed, now_ms, &n->registry);
+    int rc = registry_new(&n->all->registry, &policy, first_revision, seed, now_ms, &n->registry);
     must(rc == 0);
     rc = answer_db_new(1, seed, &n->answer_db);
     must(rc == 0);
@@ -200,16 +223,16 @@ static void make_core(struct node *n)
     configure(n->publisher, now_ms);
     rc = health_new(PROBES_MAX, seed, now_ms, &n->health);
     must(rc == 0);
-    rc = changelog_new(HISTORY, 0, &n->changelog);
+    rc = changelog_new(HISTORY, first_revision, &n->changelog);
     must(rc == 0);
-    node_store_init(n);
     const struct core_deps deps = {
         .registry = n->registry,
         .publisher = n->publisher,
         .health = n->health,
         .changelog = n->changelog,
-        .store_vtable = n->store.vtable,
-        .store = (struct store *)(void *)&n->store,
+        .store_vtable = store->vtable,
+        .store = store,
+        .first_revision = first_revision,
     };
     rc = core_new(&deps, &callbacks, &n->core);
     if (rc == 0)
@@ -243,17 +266,11 @@ void node_change_timing(struct node *n)
     cluster_set_timing(n->cluster, &o);
 }
 
-void node_start(struct node *n)
+static void start_in_cluster(struct node *n)
 {
     struct cluster_options o = choose_options(n->all);
-    must(!n->is_up);
-    n->is_up = true;
-    n->is_leaving = false;
-    n->synced_us = 0;
-    n->process_id = ++n->all->n_processes;
     n->etcd = etcd_model_connect(n->all->etcd, &n->host);
     n->peers = (struct node_peers){{&node_peers_vtable}, n};
-    lease_clock_init(&n->clock, node_boot_ms(n));
     o.node = n->name;
     o.address = n->address;
     struct rng process = {.state = rng_u64(&n->all->rng)};
@@ -270,9 +287,34 @@ void node_start(struct node *n)
                                       .slack_arg = n};
     int rc = cluster_new(&o, &deps, &n->cluster, NULL);
     must(rc == 0);
-    make_core(n);
+    node_store_init(n);
+    make_core(n, (struct store *)(void *)&n->store, 0);
     if (n->all->disabled_rule != DISABLE_SLACK)
         registry_set_lease_slack(n->registry, o.max_staleness_ms);
+}
+
+static void start_standalone(struct node *n)
+{
+    int rc = store_memory.open(NULL, request_wakeup, n, &n->memory_store, NULL);
+    must(rc == 0);
+    read_clocks(n);
+    make_core(n, n->memory_store, n->time.wall_us); /* The time keeps revisions increasing across restarts. */
+}
+
+void node_start(struct node *n)
+{
+    must(!n->is_up);
+    n->is_up = true;
+    n->is_leaving = false;
+    n->synced_us = 0;
+    n->process_id = ++n->all->n_processes;
+    lease_clock_init(&n->clock, node_boot_ms(n));
+    if (n->all->etcd != NULL)
+        start_in_cluster(n);
+    else
+        start_standalone(n);
+    if (n->all->callbacks.started != NULL)
+        n->all->callbacks.started(n->all->callbacks.arg, n);
     vtimer_arm(&n->wake, 0);
 }
 
@@ -293,11 +335,14 @@ static void move_running_to_front(struct node **first)
 void node_kill(struct node *n)
 {
     must(n->is_up);
+    if (n->all->callbacks.exiting != NULL)
+        n->all->callbacks.exiting(n->all->callbacks.arg, n);
     n->is_up = n->is_in_iteration = n->is_stop_pending = false;
     vtimer_disarm(&n->wake);
     vtimer_disarm(&n->end);
     vtimer_disarm(&n->exit_timer);
-    etcd_model_shutdown(n->etcd);
+    if (n->etcd != NULL)
+        etcd_model_shutdown(n->etcd);
     node_peers_abort(n);
     LIST_FOR_EACH_SAFE (struct simulated_probe, p, &n->probes, link)
         free_probe(p);
@@ -310,7 +355,9 @@ void node_kill(struct node *n)
     answer_db_free(n->answer_db);
     registry_free(n->registry);
     cluster_free(n->cluster);
-    etcd_model_disconnect(n->etcd);
+    store_memory.close(n->memory_store);
+    if (n->etcd != NULL)
+        etcd_model_disconnect(n->etcd);
     vtimer_disarm(&n->wake); /* Callbacks during the teardown may have rearmed the timer. */
     move_running_to_front(&n->all->node[n->index]);
 }

@@ -1,6 +1,7 @@
 /* Simulated cluster nodes that run in one process on virtual time. Each node has a real registry, core and cluster
  * module, its own clock, and a simulated process that can be killed, stopped and restarted. The nodes share one etcd
- * model and exchange requests over a simulated network.
+ * model and exchange requests over a simulated network. Without an etcd model, a node is a standalone server with a
+ * memory store.
  *
  * A node imitates the control thread's event loop (platform/sys/loop.h). The first event reads the clocks and begins an
  * iteration. Events that follow shortly after belong to the same iteration. Replies are sent when it ends. */
@@ -27,6 +28,13 @@ struct node_callbacks { /* Called during a node's event loop iteration. */
     void (*log)(void *arg, struct node *n, const char *event, const char *subject, const char *reason);
     /* Optional. Returns the output of a probe that fails, or NULL if it passes. */
     const char *(*probe)(void *arg, const struct node *n, const struct probe_job *job);
+    /* Optional, and takes the place of `probe`. Fills in the result, and returns the probe's duration in ms. */
+    uint32_t (*probe_in_detail)(void *arg, const struct probe_job *job, struct probe_result *out);
+    /* Optional. These let a test add what the daemon's modules do: before a process's first iteration, after each
+     * core_tick, and before the process's state is freed. */
+    void (*started)(void *arg, struct node *n);
+    void (*ticked)(void *arg, struct node *n);
+    void (*exiting)(void *arg, struct node *n);
 };
 
 /* Safeguards of the lease protocol that a test can disable, to verify that the invariant checker detects the resulting
@@ -50,7 +58,7 @@ struct node_links { /* Delay and loss of messages between nodes; see struct etcd
 struct nodes {
     struct vtime *time;
     struct rng rng;
-    struct etcd_model *etcd;
+    struct etcd_model *etcd; /* NULL for a standalone server. */
     struct node_callbacks callbacks;
     struct node_links links;
     enum disabled_rule disabled_rule;
@@ -116,7 +124,8 @@ struct node {
     struct node_peers peers;
     struct node_store store;
     struct etcd *etcd;
-    struct cluster *cluster;
+    struct cluster *cluster;    /* NULL on a standalone server. */
+    struct store *memory_store; /* NULL in a cluster. */
     struct registry *registry;
     struct answer_db *answer_db;
     struct publisher *publisher;

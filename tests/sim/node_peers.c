@@ -18,13 +18,13 @@ struct simulated_call {
     uint64_t request;
     struct node *from, *to; /* `to` is NULL if no node has the destination address. */
     unsigned to_process_id; /* Process that ran on the destination node when the request was sent. */
-    char service[64], note[TEXT_MAX];
+    char service[64], note[TEXT_MAX], check[TEXT_MAX];
+    struct actor actor;
     /* Mutual authentication: the request carries the receiver's token, and the reply carries the sender's token as
      * `proof`. */
     char token[PEER_TOKEN_MAX], proof[PEER_TOKEN_MAX];
-    struct proxy_request health; /* Used unless its kind is PEER_LEASE. */
-    uint8_t status;
-    bool has_note, was_blocked;
+    struct proxy_request message; /* Its pointers refer to this struct. */
+    bool was_blocked;
     struct vtimer delivery, deadline;
     bool is_answered;   /* The reply has been sent, or the request was lost and will get none. */
     peer_done_fn *done; /* Completion callback; NULL once the sender has timed out or exited. */
@@ -68,7 +68,7 @@ static int timeout_code(const struct simulated_call *call)
     bool *is_connected = &all->is_connected[call->from->index][call->to->index];
     bool is_silent = !*is_connected && call->was_blocked;
     *is_connected = false;
-    return is_silent && call->health.kind == PEER_PING ? ERR_IO : ERR_UNAVAILABLE;
+    return is_silent && call->message.kind == PEER_PING ? ERR_IO : ERR_UNAVAILABLE;
 }
 
 static void on_deadline(struct vtimer *t)
@@ -130,20 +130,19 @@ static void on_request(struct vtimer *t)
         send_reply(call, ERR_UNAVAILABLE, 0, "wrong node identity");
         return;
     }
-    if (call->health.kind != PEER_LEASE) {
-        bool is_accepted = cluster_receive(call->to->cluster, &call->health);
+    if (call->message.kind != PEER_LEASE) {
+        bool is_accepted = cluster_receive(call->to->cluster, &call->message);
         send_reply(call, is_accepted ? 0 : ERR_UNAVAILABLE, 0, NULL);
         return;
     }
-    struct event ev = {.type = call->status == CHECK_NONE ? EVENT_RENEW : EVENT_REPORT,
+    struct event ev = {.type = call->message.report.status == CHECK_NONE ? EVENT_RENEW : EVENT_REPORT,
                        .request = call->request,
                        .service = call->service,
                        .id = call->id,
+                       .actor = call->message.actor,
                        .is_proxied = true};
-    if (ev.type == EVENT_REPORT) {
-        ev.u.report.status = (enum check_status)call->status;
-        ev.u.report.note = call->has_note ? call->note : NULL;
-    }
+    if (ev.type == EVENT_REPORT)
+        ev.u.report = call->message.report;
     node_submit(call->to, &ev);
 }
 
@@ -153,6 +152,15 @@ static struct node *find_node(struct nodes *all, const char *address)
         if (strcmp(all->node[i]->address, address) == 0)
             return all->node[i];
     return NULL;
+}
+
+/* Returns the copy, or NULL if `text` is NULL. */
+static const char *copy_text(char out[TEXT_MAX], const char *text)
+{
+    if (text == NULL)
+        return NULL;
+    snprintf(out, TEXT_MAX, "%s", text);
+    return out;
 }
 
 static void node_peers_send(struct peers *p, const struct peer_address *to, const struct proxy_request *request,
@@ -168,14 +176,17 @@ static void node_peers_send(struct peers *p, const struct peer_address *to, cons
     call->to_process_id = call->to != NULL ? call->to->process_id : 0;
     snprintf(call->service, sizeof(call->service), "%s", request->service);
     strcpy(call->id, request->id);
-    snprintf(call->note, sizeof(call->note), "%s", request->report.note != NULL ? request->report.note : "");
     snprintf(call->token, sizeof(call->token), "%s", to->token);
-    call->has_note = request->report.note != NULL;
-    call->status = request->report.status;
-    call->health = *request;
-    call->health.service = call->service;
-    call->health.id = call->id;
-    call->health.from = from->name;
+    call->message = *request;
+    call->message.service = call->service;
+    call->message.id = call->id;
+    call->message.from = from->name;
+    call->message.report.note = copy_text(call->note, request->report.note);
+    call->message.report.check = copy_text(call->check, request->report.check);
+    if (request->actor != NULL) {
+        call->actor = *request->actor;
+        call->message.actor = &call->actor;
+    }
     call->done = done;
     call->arg = arg;
     list_push(&all->peer_calls, &call->link);
