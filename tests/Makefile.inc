@@ -100,3 +100,9 @@ mutate:
 .PHONY: check-programs
 check-programs: all
 	$(MAKE) $(AM_MAKEFLAGS) $(check_PROGRAMS) $(check_DATA)
+
+# Random schedules of faults on virtual time, judged by what the names contain.
+NAMES_SEEDS = 1 3000
+.PHONY: check-names
+check-names: tests/sim/test_names_random$(EXEEXT)
+	tests/sim/test_names_random $(NAMES_SEEDS)

@@ -8,6 +8,8 @@ sim_tests = \
 	tests/sim/test_cluster_scenarios \
 	tests/sim/test_etcd_model \
 	tests/sim/test_failover \
+	tests/sim/test_names \
+	tests/sim/test_names_random \
 	tests/sim/test_region_loss \
 	tests/sim/test_registry \
 	tests/sim/test_registry_random \
@@ -50,7 +52,8 @@ tests_sim_test_cluster_node_LDFLAGS = $(WRAP_HEAP) \
 	-Wl,--wrap=alerting_notifiers_of,--wrap=digest_write
 
 # Cluster simulations; see tests/sim/simulation.h
-simulation_sources = $(etcd_model_sources) tests/sim/node.c tests/sim/node.h tests/sim/node_peers.c tests/sim/node_store.c \
+node_sources = $(etcd_model_sources) tests/sim/node.c tests/sim/node.h tests/sim/node_peers.c tests/sim/node_store.c
+simulation_sources = $(node_sources) \
 	tests/sim/simulation.c tests/sim/simulation.h tests/sim/simulation_faults.c tests/sim/invariants.c tests/sim/invariants.h tests/sim/etcd_log.c \
 	tests/sim/etcd_log.h
 tests_sim_test_cluster_SOURCES = tests/sim/test_cluster.c $(simulation_sources)
@@ -63,3 +66,13 @@ tests_sim_test_cluster_overrides_SOURCES = tests/sim/test_cluster_overrides.c $(
 tests_sim_test_cluster_overrides_LDADD = $(PURE_LIBS)
 tests_sim_test_cluster_scenarios_SOURCES = tests/sim/test_cluster_scenarios.c tests/sim/transcript.c tests/sim/transcript.h $(simulation_sources)
 tests_sim_test_cluster_scenarios_LDADD = $(PURE_LIBS)
+
+# What names contain while hosts, backends, networks and servers fail; see tests/sim/world.h
+world_sources = $(node_sources) $(dns_fixture) tests/sim/world.c tests/sim/world.h tests/sim/world_client.c \
+	tests/sim/world_private.h tests/sim/world_server.c
+world_libs = libagent.a $(CLIENT_LIBS) libbase_io.a $(PURE_LIBS)
+tests_sim_test_names_SOURCES = tests/sim/test_names.c tests/sim/expect.c tests/sim/expect.h $(world_sources)
+tests_sim_test_names_LDADD = $(world_libs)
+tests_sim_test_names_random_SOURCES = tests/sim/test_names_random.c tests/sim/names_judge.c tests/sim/names_judge.h \
+	$(world_sources)
+tests_sim_test_names_random_LDADD = $(world_libs)

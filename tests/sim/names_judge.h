@@ -1,0 +1,55 @@
+/* Compares each observation of a world with its truth, and counts both kinds of error: an address that a name should
+ * have lost, and one that it should have kept. docs/design/testing.md lists what it excuses.
+ *
+ *     struct names_judge j = {.world = w};
+ *     world_step(w);
+ *     names_judge_step(&j);                // after every step; it notes each new error in the world's timeline */
+#ifndef TESTS_SIM_NAMES_JUDGE_H
+#define TESTS_SIM_NAMES_JUDGE_H
+
+#include "tests/sim/world.h"
+
+enum name_error {
+    DEAD_BESIDE_WORKING,
+    DEAD_ALONE, /* It has outlasted the time for which a name may keep its last resorts. */
+    STRANGER_SERVED,
+    EMPTY_NAME,
+    EMPTY_BEHIND_FIREWALL, /* The instances that work have checks at the server, whose probes cannot reach them. */
+    MISSING_PAGE,
+    N_NAME_ERRORS
+};
+
+const char *name_error_text(enum name_error error);
+
+/* What the servers can know about a backend. Each time is that of the latest step at which the condition held. */
+struct backend_record {
+    uint32_t heard_ms;
+    uint32_t unobservable_ms; /* No check or probe of it reached the servers. */
+    uint32_t firewalled_ms;   /* Its client was heard, but probes did not reach it. */
+    uint32_t excused_ms;      /* It worked, changed its way of failing, or the servers could not notice its failure. */
+    uint32_t uncertain_ms;    /* It gave no reply to servers that were blind. */
+    uint32_t vacant_ms;       /* Its address had no stranger. */
+    uint32_t no_reply_ms; /* A duration: how long servers that were not blind have got no reply from its dead host. */
+    enum fault_kind failure; /* The latest one. */
+    bool is_registered;      /* It is false if no rule keeps the registration until its client is heard again. */
+    bool has_hidden_stranger;
+};
+
+struct name_record {
+    uint32_t unproven_ms[BACKENDS_MAX]; /* The backend failed, or could not show the servers that it works. */
+    bool is_proven[BACKENDS_MAX];
+    uint32_t page_excused_ms;
+    bool has_error[N_NAME_ERRORS];
+};
+
+struct names_judge { /* Start with zeros, apart from `world`. */
+    struct world *world;
+    uint32_t blind_ms; /* The latest step at which no client was heard. */
+    struct backend_record backends[BACKENDS_MAX];
+    struct name_record names[NAMES_MAX];
+    uint32_t error_ms[N_NAME_ERRORS]; /* Durations, summed over the names. */
+};
+
+void names_judge_step(struct names_judge *j);
+
+#endif

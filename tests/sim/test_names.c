@@ -1,0 +1,419 @@
+/* What a name must contain, and when it must page, while hosts, networks and servers fail. All settings are the
+ * defaults. Each outcome runs in every layout to which it applies.
+ *
+ *     test_names [PART_OF_A_NAME [SEED]]      With an argument, it prints the timelines of the matching outcomes. */
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/array.h"
+#include "tests/sim/expect.h"
+
+#define FOUR_HOSTS HOSTS(1, 4)
+#define NO_HOST    0
+#define ETCD       0 /* A fault of etcd has no victims. */
+
+#define LEAVE_MS     (13 * SECOND) /* A dead host leaves a name that has a working one. */
+#define DOWN_MS      (40 * SECOND) /* It leaves any other name. */
+#define PAGE_MS      (43 * SECOND) /* A name has had only last resorts for 30 s. */
+#define REGROUP_MS   (5 * SECOND)  /* A name may be incomplete when all clients fall silent or return. */
+#define AFTERMATH_MS (400 * SECOND)
+#define SILENT_MS    (10 * SECOND)
+#define LONG_MS      (90 * SECOND) /* This exceeds every lease and every detection time. */
+
+static const struct backend_options web = {.service = "web"};
+static const struct backend_options db = {.service = "db"};
+static const struct backend_options primary = {.service = "db", .role = ROLE_PRIMARY};
+static const struct backend_options replica = {.service = "db", .role = ROLE_REPLICA};
+
+static void start_four_web_hosts(struct trial *t)
+{
+    add(t, FOUR_HOSTS, web);
+    settle(t);
+}
+
+/* ── hosts die ── */
+
+static void hosts_of_a_tag_leave_when_they_die(struct trial *t)
+{
+    add(t, HOSTS(1, 3), (struct backend_options){.service = "web", .tag = "v1"});
+    add(t, HOSTS(4, 5), (struct backend_options){.service = "web", .tag = "v2"});
+    settle(t);
+    begin(t, HOST_DIES, HOSTS(1, 3));
+    expect_within(t, LEAVE_MS, "web", HOSTS(4, 5));
+    expect_until(t, DOWN_MS, "web", HOSTS(4, 5));
+    expect_within(t, DOWN_MS, "v1.web", NO_HOST);
+    expect_until(t, LONG_MS, "v2.web", HOSTS(4, 5));
+}
+
+static void a_dead_primary_leaves_and_pages(struct trial *t)
+{
+    add(t, HOST(1), primary);
+    add(t, HOST(4), replica);
+    start_four_web_hosts(t);
+    begin(t, HOST_DIES, HOSTS(1, 3));
+    expect_within(t, LEAVE_MS, "db", HOST(4));
+    expect_page_within(t, PAGE_MS, "primary.db");
+    expect_until(t, LONG_MS, "db", HOST(4));
+}
+
+static uint32_t time_to_page_for_db(struct trial *t, unsigned hosts)
+{
+    add(t, hosts, db);
+    start_four_web_hosts(t);
+    begin(t, HOST_DIES, hosts);
+    return time_until_page(t, LONG_MS, "db");
+}
+
+static void a_service_on_most_hosts_pages_as_fast(struct trial *t)
+{
+    uint32_t two_of_four_ms = time_to_page_for_db(t, HOSTS(1, 2));
+    start_over(t);
+    expect_same_time(t, "the page", time_to_page_for_db(t, HOSTS(1, 3)), two_of_four_ms);
+}
+
+static void services_page_when_all_hosts_die(struct trial *t)
+{
+    add(t, HOSTS(1, 2), db);
+    start_four_web_hosts(t);
+    begin(t, HOST_DIES, FOUR_HOSTS);
+    expect_page_within(t, PAGE_MS, "web");
+    expect_page_within(t, PAGE_MS, "db");
+    expect_until(t, LONG_MS, "web", FOUR_HOSTS); /* The servers cannot tell this from their own isolation. */
+    expect_page_until(t, LONG_MS, "web");
+}
+
+static void reuse_the_address_of_db(struct trial *t, unsigned other_hosts)
+{
+    start_over(t);
+    add(t, HOST(1), primary);
+    add(t, other_hosts, web);
+    settle(t);
+    begin(t, HOST_DIES, HOST(1));
+    wait_until(t, 15 * SECOND);
+    begin(t, STRANGER_ARRIVES, HOST(1));
+    expect_within(t, 15 * SECOND, "db", NO_HOST);
+    expect_within(t, 15 * SECOND, "primary.db", NO_HOST);
+    expect_page_within(t, 15 * SECOND, "db");
+    expect_page_until(t, LONG_MS, "db");
+    expect_until(t, LONG_MS, "db", NO_HOST);
+}
+
+static void a_stranger_does_not_inherit_a_name(struct trial *t)
+{
+    reuse_the_address_of_db(t, HOSTS(2, 4));
+    reuse_the_address_of_db(t, NO_HOST); /* The silence of a single client says nothing about the server. */
+}
+
+/* ── the servers or the way to them fail ── */
+
+static void names_survive_a_downtime_and_a_block(struct trial *t)
+{
+    add(t, HOST(1), primary);
+    start_four_web_hosts(t);
+    begin(t, SERVER_STOPS, ALL_SERVERS);
+    wait_until(t, 35 * SECOND);
+    begin(t, PORT_BLOCKED, FOUR_HOSTS);
+    end(t, SERVER_STOPS, ALL_SERVERS);
+    expect_some_until(t, SILENT_MS + REGROUP_MS, "web");
+    expect_until(t, LONG_MS, "web", FOUR_HOSTS);
+    expect_within(t, LONG_MS, "primary.db", HOST(1));
+}
+
+static void names_survive_a_long_downtime(struct trial *t)
+{
+    start_four_web_hosts(t);
+    begin(t, SERVER_STOPS, ALL_SERVERS);
+    wait_until(t, 60 * SECOND);
+    end(t, SERVER_STOPS, ALL_SERVERS);
+    expect_some_until(t, REGROUP_MS, "web");
+    expect_within(t, REGROUP_MS, "web", FOUR_HOSTS);
+    expect_until(t, DOWN_MS, "web", FOUR_HOSTS);
+}
+
+static void restart_servers_during_a_block(struct trial *t, uint32_t delay_ms)
+{
+    start_over(t);
+    start_four_web_hosts(t);
+    begin(t, PORT_BLOCKED, FOUR_HOSTS);
+    expect_some_until(t, delay_ms, "web");
+    for (unsigned n = 1; n <= t->world->n_servers; n++) {
+        begin(t, SERVER_STOPS, SERVER(n));
+        expect_some_until(t, 20 * SECOND, "web");
+        end(t, SERVER_STOPS, SERVER(n));
+        expect_some_until(t, REGROUP_MS, "web");
+    }
+    expect_some_until(t, SILENT_MS + REGROUP_MS, "web");
+    expect_until(t, DOWN_MS, "web", FOUR_HOSTS);
+}
+
+static void blocked_hosts_survive_a_rolling_restart(struct trial *t)
+{
+    for (uint32_t delay_ms = 3 * SECOND; delay_ms <= 5 * SECOND; delay_ms += SECOND)
+        restart_servers_during_a_block(t, delay_ms); /* The servers are about to notice the block. */
+    restart_servers_during_a_block(t, DOWN_MS);
+}
+
+static void blocked_hosts_survive_rejected_probes(struct trial *t)
+{
+    start_four_web_hosts(t);
+    begin(t, PORT_BLOCKED, FOUR_HOSTS);
+    begin(t, PROBES_REJECTED, FOUR_HOSTS);
+    expect_some_until(t, SILENT_MS + REGROUP_MS, "web");
+    expect_until(t, LONG_MS, "web", FOUR_HOSTS);
+}
+
+static void cut_blocked_hosts_for_20_s(struct trial *t)
+{
+    start_four_web_hosts(t);
+    begin(t, PORT_BLOCKED, FOUR_HOSTS);
+    begin(t, HOST_CUT, FOUR_HOSTS);
+    expect_some_until(t, 20 * SECOND, "web");
+    end(t, HOST_CUT, FOUR_HOSTS);
+}
+
+static void a_name_survives_a_cut_during_a_block(struct trial *t)
+{
+    cut_blocked_hosts_for_20_s(t);
+    expect_some_until(t, LONG_MS, "web");
+}
+
+static void a_name_is_complete_after_that_cut(struct trial *t)
+{
+    cut_blocked_hosts_for_20_s(t);
+    wait_until(t, REGROUP_MS);
+    expect_until(t, LONG_MS, "web", FOUR_HOSTS);
+}
+
+/* ── new instances ── */
+
+static void failing_newcomers_are_not_served(struct trial *t)
+{
+    add(t, HOSTS(1, 2), web);
+    settle(t);
+    add(t, HOSTS(3, 5), web);
+    begin(t, BACKEND_FAILS, HOSTS(3, 5));
+    expect_until(t, DOWN_MS, "web", HOSTS(1, 2));
+    end(t, BACKEND_FAILS, HOSTS(3, 5));
+    expect_within(t, SILENT_MS, "web", HOSTS(1, 5));
+}
+
+/* ── etcd accepts no writes ── */
+
+static void lose_etcd(struct trial *t, enum fault_kind etcd_fault)
+{
+    begin(t, etcd_fault, ETCD);
+    expect_until(t, 20 * SECOND, "web", FOUR_HOSTS);
+}
+
+static uint32_t time_to_leave(struct trial *t, enum fault_kind death, unsigned hosts)
+{
+    begin(t, death, hosts);
+    return time_until_hosts(t, LONG_MS, "web", FOUR_HOSTS & ~hosts);
+}
+
+/* The restarted node owns the instance of host 1, whose client uses it. */
+static uint32_t time_to_leave_after_restart(struct trial *t, enum fault_kind etcd_fault, enum fault_kind death)
+{
+    start_over(t);
+    start_four_web_hosts(t);
+    lose_etcd(t, etcd_fault);
+    begin(t, SERVER_STOPS, SERVER(1));
+    wait_until(t, 5 * SECOND);
+    end(t, SERVER_STOPS, SERVER(1));
+    expect_until(t, 20 * SECOND, "web", FOUR_HOSTS);
+    return time_to_leave(t, death, HOST(1));
+}
+
+static void a_full_etcd_is_like_one_that_is_down(struct trial *t)
+{
+    uint32_t crash_ms = time_to_leave_after_restart(t, ETCD_DOWN, BACKEND_CRASHES);
+    expect_same_time(t, "the removal of a backend", time_to_leave_after_restart(t, ETCD_FULL, BACKEND_CRASHES),
+                     crash_ms);
+    uint32_t death_ms = time_to_leave_after_restart(t, ETCD_DOWN, HOST_DIES);
+    expect_same_time(t, "the removal of a host", time_to_leave_after_restart(t, ETCD_FULL, HOST_DIES), death_ms);
+}
+
+/* Host 1 has one process of `web`, and these others. With four, it has most of all processes. */
+static uint32_t time_to_leave_with_processes(struct trial *t, unsigned n_others)
+{
+    start_over(t);
+    add(t, FOUR_HOSTS, (struct backend_options){.service = "web", .is_unchecked = true});
+    for (unsigned k = 0; k < n_others; k++)
+        add(t, HOST(1), (struct backend_options){.service = "worker", .is_unchecked = true});
+    settle(t);
+    lose_etcd(t, ETCD_DOWN);
+    return time_to_leave(t, HOST_DIES, HOST(1));
+}
+
+static void a_host_counts_once_without_etcd(struct trial *t)
+{
+    uint32_t one_process_ms = time_to_leave_with_processes(t, 0);
+    expect_same_time(t, "the removal", time_to_leave_with_processes(t, 2), one_process_ms);
+    expect_same_time(t, "the removal", time_to_leave_with_processes(t, 4), one_process_ms);
+}
+
+static void names_do_not_depend_on_etcd(struct trial *t)
+{
+    static const struct {
+        const char *subject;
+        enum fault_kind kind;
+        unsigned victims, remaining;
+    } events[] = {
+        {"the removal of a crashed backend", BACKEND_CRASHES, HOST(1), HOSTS(2, 4)},
+        {"the removal of a failing backend", BACKEND_FAILS, HOST(1), HOSTS(2, 4)},
+        {"the removal of a dead host", HOST_DIES, HOST(1), HOSTS(2, 4)},
+        {"the removal of most hosts", HOST_DIES, HOSTS(1, 3), HOST(4)},
+    };
+    static const enum fault_kind etcd_faults[] = {ETCD_DOWN, ETCD_FULL};
+    for (size_t k = 0; k < ARRAY_LEN(events); k++) {
+        start_over(t);
+        start_four_web_hosts(t);
+        uint32_t usual_ms = time_to_leave(t, events[k].kind, events[k].victims);
+        for (size_t f = 0; f < ARRAY_LEN(etcd_faults); f++) {
+            start_over(t);
+            start_four_web_hosts(t);
+            lose_etcd(t, etcd_faults[f]);
+            expect_same_time(t, events[k].subject, time_to_leave(t, events[k].kind, events[k].victims), usual_ms);
+        }
+    }
+}
+
+/* ── a token for another service ── */
+
+static void an_outsider_cannot_empty_a_name(struct trial *t)
+{
+    add(t, HOST(1), db);
+    const struct backend *victim = &t->world->backends[0];
+    add(t, HOSTS(2, 4), web);
+    settle(t);
+    begin(t, PORT_BLOCKED, HOST(1));
+    expect_until(t, 20 * SECOND, "db", HOST(1));
+    add(t, HOST(5), (struct backend_options){.service = "other", .is_outsider = true, .claims = victim});
+    expect_until(t, LONG_MS, "db", HOST(1));
+}
+
+static uint32_t time_to_page_beside_outsiders(struct trial *t, unsigned silent_outsiders)
+{
+    start_over(t);
+    add(t, HOST(1), db);
+    add(t, HOSTS(2, 4), web);
+    add(t, HOSTS(5, 9), (struct backend_options){.service = "other", .is_outsider = true, .is_unchecked = true});
+    settle(t);
+    begin(t, PORT_BLOCKED, silent_outsiders);
+    wait_until(t, 15 * SECOND);
+    begin(t, HOST_DIES, HOST(1));
+    return time_until_page(t, LONG_MS, "db");
+}
+
+static void an_outsider_cannot_hide_an_outage(struct trial *t)
+{
+    uint32_t usual_ms = time_to_page_beside_outsiders(t, NO_HOST);
+    expect_same_time(t, "the page", time_to_page_beside_outsiders(t, HOSTS(5, 9)), usual_ms);
+}
+
+/* ── the outcomes, and those that the server does not meet yet ── */
+
+#define IN(layout)  (1U << (layout))
+#define AT_AGENT    (IN(STANDALONE_AGENT) | IN(CLUSTER_AGENT))
+#define AT_SERVER   (IN(STANDALONE_SERVER) | IN(CLUSTER_SERVER))
+#define IN_CLUSTER  (IN(CLUSTER_AGENT) | IN(CLUSTER_SERVER))
+#define EVERYWHERE  (AT_AGENT | AT_SERVER)
+#define NAMED(test) #test, test
+
+static const struct outcome {
+    const char *name;
+    void (*test)(struct trial *t);
+    unsigned layouts;
+} outcomes[] = {
+    {NAMED(hosts_of_a_tag_leave_when_they_die), EVERYWHERE},
+    {NAMED(a_dead_primary_leaves_and_pages), EVERYWHERE},
+    {NAMED(a_service_on_most_hosts_pages_as_fast), EVERYWHERE},
+    {NAMED(services_page_when_all_hosts_die), EVERYWHERE},
+    {NAMED(a_stranger_does_not_inherit_a_name), EVERYWHERE},
+    {NAMED(names_survive_a_downtime_and_a_block), EVERYWHERE},
+    {NAMED(names_survive_a_long_downtime), EVERYWHERE},
+    {NAMED(blocked_hosts_survive_a_rolling_restart), EVERYWHERE},
+    {NAMED(blocked_hosts_survive_rejected_probes), EVERYWHERE},
+    {NAMED(a_name_survives_a_cut_during_a_block), EVERYWHERE},
+    {NAMED(a_name_is_complete_after_that_cut), EVERYWHERE},
+    {NAMED(failing_newcomers_are_not_served), EVERYWHERE},
+    {NAMED(a_full_etcd_is_like_one_that_is_down), IN_CLUSTER},
+    {NAMED(a_host_counts_once_without_etcd), IN(CLUSTER_SERVER)}, /* It has no checks, so one layout is enough. */
+    {NAMED(names_do_not_depend_on_etcd), IN_CLUSTER},
+    {NAMED(an_outsider_cannot_empty_a_name), EVERYWHERE},
+    {NAMED(an_outsider_cannot_hide_an_outage), EVERYWHERE},
+};
+
+/* Exactly these must fail, so that the list can only shrink. */
+static const struct {
+    void (*test)(struct trial *t);
+    unsigned layouts;
+} unmet[] = {
+    {hosts_of_a_tag_leave_when_they_die, EVERYWHERE},
+    {a_dead_primary_leaves_and_pages, EVERYWHERE},
+    {a_service_on_most_hosts_pages_as_fast, EVERYWHERE},
+    {services_page_when_all_hosts_die, EVERYWHERE},
+    {a_stranger_does_not_inherit_a_name, EVERYWHERE},
+    {names_survive_a_downtime_and_a_block, IN(STANDALONE_AGENT)},
+    {names_survive_a_long_downtime, IN(STANDALONE_AGENT)},
+    {blocked_hosts_survive_a_rolling_restart, IN(CLUSTER_AGENT)},
+    {blocked_hosts_survive_rejected_probes, AT_SERVER},
+    {a_name_is_complete_after_that_cut, AT_AGENT},
+    {a_full_etcd_is_like_one_that_is_down, IN(CLUSTER_AGENT)},
+    {a_host_counts_once_without_etcd, IN(CLUSTER_SERVER)},
+    {names_do_not_depend_on_etcd, IN(CLUSTER_AGENT)},
+    {an_outsider_cannot_empty_a_name, AT_AGENT},
+    {an_outsider_cannot_hide_an_outage, EVERYWHERE},
+};
+
+static bool is_listed_as_unmet(const struct outcome *o, enum layout layout)
+{
+    for (size_t k = 0; k < ARRAY_LEN(unmet); k++)
+        if (unmet[k].test == o->test && (unmet[k].layouts & IN(layout)) != 0)
+            return true;
+    return false;
+}
+
+/* Returns whether the result agrees with the list. */
+static bool run_outcome(const struct outcome *o, enum layout layout, uint64_t seed, bool is_verbose)
+{
+    struct trial t;
+    trial_init(&t, layout, seed);
+    o->test(&t);
+    bool is_met = t.failure[0] == '\0';
+    bool is_listed = is_listed_as_unmet(o, layout);
+    if (!is_met)
+        printf("%s: %s (%s): %s\n", is_listed ? "not met yet" : "FAIL", o->name, layout_name(layout), t.failure);
+    else if (is_listed)
+        printf("FAIL: %s (%s) is met now; remove it from `unmet`\n", o->name, layout_name(layout));
+    else
+        printf("ok: %s (%s)\n", o->name, layout_name(layout));
+    bool has_regressed = !is_met && !is_listed;
+    if (is_verbose) /* This shows how long a failure lasts. */
+        world_run(t.world, AFTERMATH_MS);
+    if (is_verbose || has_regressed)
+        printf("%s%s", buf_cstr(&t.earlier_timelines), buf_cstr(&t.world->timeline));
+    trial_fini(&t);
+    return is_met != is_listed;
+}
+
+int main(int argc, char **argv)
+{
+    const char *wanted = argc > 1 ? argv[1] : NULL;
+    uint64_t seed = argc > 2 ? strtoull(argv[2], NULL, 10) : 1;
+    unsigned n_run = 0;
+    unsigned n_failed = 0;
+    for (const struct outcome *o = outcomes; o < outcomes + ARRAY_LEN(outcomes); o++) {
+        if (wanted != NULL && strstr(o->name, wanted) == NULL)
+            continue;
+        for (enum layout layout = 0; layout < N_LAYOUTS; layout++) {
+            if ((o->layouts & IN(layout)) == 0)
+                continue;
+            n_run++;
+            n_failed += !run_outcome(o, layout, seed, wanted != NULL);
+        }
+    }
+    printf("%u of %u results differ from the list\n", n_failed, n_run);
+    return n_run > 0 && n_failed == 0 ? EXIT_SUCCESS : EXIT_FAILURE;
+}
