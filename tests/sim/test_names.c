@@ -355,15 +355,12 @@ static const struct {
     {a_service_on_most_hosts_pages_as_fast, EVERYWHERE},
     {services_page_when_all_hosts_die, EVERYWHERE},
     {a_stranger_does_not_inherit_a_name, EVERYWHERE},
-    {names_survive_a_downtime_and_a_block, IN(STANDALONE_AGENT)},
-    {names_survive_a_long_downtime, IN(STANDALONE_AGENT)},
     {blocked_hosts_survive_a_rolling_restart, IN(CLUSTER_AGENT)},
     {blocked_hosts_survive_rejected_probes, AT_SERVER},
     {a_name_is_complete_after_that_cut, AT_AGENT},
     {a_full_etcd_is_like_one_that_is_down, IN(CLUSTER_AGENT)},
     {a_host_counts_once_without_etcd, IN(CLUSTER_SERVER)},
     {names_do_not_depend_on_etcd, IN(CLUSTER_AGENT)},
-    {an_outsider_cannot_empty_a_name, AT_AGENT},
     {an_outsider_cannot_hide_an_outage, EVERYWHERE},
 };
 

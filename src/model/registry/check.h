@@ -21,8 +21,8 @@
 enum failure_kind {
     FAILURE_NONE,    /* Nothing has failed, or a REPORT has not said how. */
     FAILURE_ERROR,   /* The target is running, but its response is wrong, such as an HTTP error status. */
-    FAILURE_REFUSED, /* Nothing listens on the port. Neither overload nor packet loss causes this. */
-    FAILURE_TIMEOUT, /* The target is silent or unreachable. */
+    FAILURE_REFUSED, /* A TCP reset: nothing listens on the port. Neither overload nor packet loss causes this. */
+    FAILURE_TIMEOUT, /* The target is silent or unreachable. An ICMP error counts as that. */
 };
 
 /* What a probe was waiting for when its time ran out. */
@@ -71,7 +71,7 @@ struct check_state {
     bool is_unconfirmed : 1;        /* No second node has confirmed the failure. Suspends `remove=`. */
     bool is_refuted : 1;            /* The latest success was that of a peer, in place of a failure on this node. */
     bool has_succeeded : 1;         /* A probe from this node has succeeded at least once. */
-    bool is_assumed : 1;            /* The check began with its `initial=` status, and has had no success since. */
+    bool is_assumed : 1;            /* The status is `initial=` or was saved long ago, and no success has followed. */
     bool is_provisional : 1;        /* Of the latest report; see struct check_report. */
     bool is_inconclusive : 1;       /* Of the latest result; see struct check_result. */
     bool is_contested : 1;          /* Another instance has gained the check's tag since its latest success. */

@@ -200,9 +200,9 @@ uint64_t registry_next_ms(const struct registry *r);
 uint64_t registry_revision(const struct registry *r);
 
 /* Restores a stored record before the first step, without advancing the revision. An instance gets a full lease. It
- * keeps a passing or warning state if the server's downtime was shorter than its lease (lease_default_ms if permanent);
- * otherwise its checks start over. A re-registration block resumes, capped at lease_max_ms. Returns ERR_BADARG for an
- * invalid name, an empty record or a duplicate ID, ERR_FORMAT for an invalid setting, or ERR_NOMEM. */
+ * keeps a passing or warning state and its check tags; in any other state, its checks start over. A re-registration
+ * block resumes, capped at lease_max_ms. Returns ERR_BADARG for an invalid name, an empty record or a duplicate ID,
+ * ERR_FORMAT for an invalid setting, or ERR_NOMEM. */
 int registry_restore(struct registry *r, const struct store_record *rec, uint64_t now_ms,
                      struct effects *out) MUST_CHECK;
 

@@ -16,53 +16,41 @@
 #include "model/registry/write/op.h"
 #include "model/registry/write/reconcile.h"
 
-/* Returns whether the server was down for less than the instance's lease, so that its saved health is still
- * credible. */
-static bool is_recent(const struct registry *r, const struct instance_spec *d, const struct store_record *rec)
+/* Gives the checks the saved health and the saved check `tags`. The server's downtime says nothing about an instance,
+ * so it stays in its names until there is new evidence. */
+static void restore_health(const struct registry *r, struct entry *e, const struct store_record *rec, const char *tags)
 {
-    uint32_t lease_ms = d->lease_ms != 0 ? d->lease_ms : r->options.lease_default_ms;
-    return rec->downtime_ms < lease_ms;
-}
-
-/* After a short downtime, restores a saved healthy state, so that a restart does not remove the instance from DNS.
- * Otherwise the checks start without a result. */
-static void restore_health(const struct registry *r, struct entry *e, const struct store_record *rec)
-{
+    struct instance_checks *checks = e->pub.checks;
     enum instance_state saved = (enum instance_state)rec->state;
-    bool is_credible = e->pub.is_silent || is_recent(r, e->pub.spec, rec); /* No report will come, but a probe. */
-    if (is_credible && instance_state_is_served(saved))
-        checks_restore(e->pub.checks, saved);
-    else /* A check's initial status must not revive an instance that has failed since its registration. */
-        checks_restore(e->pub.checks, STATE_STARTING);
+    /* A check's initial status must not revive an instance that has failed since its registration. */
+    checks_restore(checks, instance_state_is_served(saved) ? saved : STATE_STARTING);
+    check_tags_restore(checks, tags);
+
+    /* After a long downtime, a failure is unlikely to be a short pause, so the first result of each check decides. */
+    uint32_t lease_ms = e->pub.spec->lease_ms != 0 ? e->pub.spec->lease_ms : r->options.lease_default_ms;
+    if (rec->downtime_ms < lease_ms || e->pub.is_silent)
+        return;
+    for (size_t k = 0; k < instance_n_checks(&e->pub); k++)
+        checks->states[k].is_assumed = checks->states[k].status != CHECK_NONE;
 }
 
-/* Registers a stored instance in the new entry `e`, with a full lease, and reports it. Its health and check tags
- * survive only a short downtime. After an error, the entry is still unregistered. */
+/* Registers a stored instance in the new entry `e`, with a full lease, and reports it. After an error, the entry is
+ * still unregistered. */
 static int restore_entry(struct registry *r, struct entry *e, const struct store_record *rec, uint64_t now_ms,
                          struct effects *out)
 {
     struct instance_checks *checks;
-    struct instance_spec *spec = NULL;
-    char tags[CHECK_TAGS_SIZE] = "";
-    if (is_recent(r, rec->spec, rec)) /* After a long downtime, another instance may have taken over a role. */
-        spec_check_tags(rec->spec, tags);
+    char tags[CHECK_TAGS_SIZE];
     int rc = effects_reserve(out, 1, 0);
     if (rc == 0)
-        rc = spec_with_check_tags(rec->spec, tags, &spec);
+        rc = hosts_prepare(r, rec->spec);
     if (rc == 0)
-        rc = hosts_prepare(r, spec);
-    if (rc == 0)
-        rc = checks_alloc(spec, &checks);
-    if (rc != 0) {
-        spec_unref(spec);
+        rc = checks_alloc(rec->spec, &checks);
+    if (rc != 0)
         return rc;
-    }
-    entry_install(r, e, spec, checks, now_ms);
-    e->is_unsaved = spec != rec->spec; /* The stored check tags were dropped. */
-    spec_unref(spec);
+    entry_install(r, e, rec->spec, checks, now_ms);
     e->pub.drains = rec->drains;
-    restore_health(r, e, rec);
-    check_tags_resume(e);
+    restore_health(r, e, rec, spec_check_tags(rec->spec, tags));
     overdue_restore(e, (enum instance_state)rec->state);
     entry_append(r, e, now_ms);
     e->pub.deadline_ms = lease_end(r, e, false, now_ms);
@@ -112,8 +100,6 @@ int registry_restore_health(struct registry *r, const struct store_record *rec, 
     if (rc != 0)
         return rc;
     e->pub.drains = rec->drains;
-    restore_health(r, e, rec);
-    if (is_recent(r, e->pub.spec, rec))
-        check_tags_restore(e->pub.checks, rec->check_tags);
+    restore_health(r, e, rec, rec->check_tags);
     return entry_reconcile(r, e, NULL, now_ms, out);
 }

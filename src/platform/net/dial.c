@@ -213,8 +213,11 @@ static void on_connected(struct dial *d)
         finish(d, fd);
         return;
     }
+    if (code == ECONNREFUSED && connection_is_unanswered(fd))
+        set_error(d, EHOSTUNREACH, DIAL_REJECTED);
+    else
+        set_error(d, code, dial_strerror(code));
     stop(d);
-    set_error(d, code, dial_strerror(code));
     try_next(d);
 }
 

@@ -4,6 +4,8 @@
 
 #include <stdbool.h>
 
+#define DIAL_REJECTED "rejected by ICMP, probably by a firewall"
+
 /* Returns whether an errno value means that this host has run out of descriptors, ports or memory. */
 bool dial_is_local_error(int os_errno);
 /* Returns a static description of an errno value for use inside a message, such as "connection refused". */

@@ -1,7 +1,7 @@
 /* Socket options common to incoming and outgoing connections. */
 #include "platform/net/sockopt.h"
 
-#include <netinet/tcp.h>
+#include <linux/tcp.h> /* The C library's struct tcp_info lacks the counters. */
 
 #define KEEPALIVE_IDLE_S     60
 #define KEEPALIVE_INTERVAL_S 15
@@ -25,4 +25,13 @@ void hide_connection(int fd)
     const struct linger reset_on_close = {.l_onoff = 1, .l_linger = 0};
     setsockopt(fd, IPPROTO_TCP, TCP_QUICKACK, &off, sizeof(off));
     setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset_on_close, sizeof(reset_on_close));
+}
+
+/* The error queue could tell the same, but IP_RECVERR also makes a stray ICMP error end an established connection. */
+bool connection_is_unanswered(int fd)
+{
+    struct tcp_info info = {0};
+    socklen_t len = sizeof(info);
+    (void)getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len);
+    return info.tcpi_segs_out > 0 && info.tcpi_segs_in == 0;
 }

@@ -3,6 +3,7 @@
 #define PLATFORM_NET_SOCKOPT_H
 
 #include <netinet/in.h>
+#include <stdbool.h>
 #include <sys/socket.h>
 
 /* Size in bytes of the ancillary data that holds a datagram's local address. Requires _GNU_SOURCE. */
@@ -13,5 +14,8 @@ void tune_connection(int fd);
 /* Prepares a TCP socket that has not connected yet to test a port without the listening program's notice. The last ACK
  * of the handshake is delayed, and closing the socket at once sends a reset in its place, so accept never returns. */
 void hide_connection(int fd);
+/* Returns whether a TCP socket has sent segments, but received none. After ECONNREFUSED, that means an ICMP error,
+ * such as a firewall sends, instead of the reset of a closed port. Returns false for any other socket. */
+bool connection_is_unanswered(int fd);
 
 #endif

@@ -65,7 +65,8 @@ def add_rule(host, rule, hook="output", sets=""):
 
 
 def refuse_probes(c, n):
-    return add_rule(c.hosts[n], f"ip daddr {cluster_backends.NETWORK} tcp dport {cluster_backends.PORT} reject")
+    backends = f"ip daddr {cluster_backends.NETWORK} tcp dport {cluster_backends.PORT}"
+    return add_rule(c.hosts[n], f"{backends} reject with tcp reset")
 
 
 def block_etcd(c, n):

@@ -118,6 +118,17 @@ def test_a_blocked_port_removes_no_working_instance(site):
 
 
 @pytest.mark.extended
+def test_a_firewall_that_rejects_everything_removes_no_working_instance(site):
+    for address in A, B:
+        site.listen(address, 80)
+        site.agent(address, {"name": "web", "port": 80, "check": "tcp://"})
+    wait_until(lambda: site.serves(web=[A, B]))
+    for address in A, B:
+        add_rule(site.hosts[address], f"ip saddr {SERVER} meta l4proto tcp reject", "input")
+    stays(lambda: site.serves(web=[A, B]), LEASE_S + 4)
+
+
+@pytest.mark.extended
 def test_an_expired_certificate_removes_no_working_instance(site):
     for address in A, B:
         site.listen(address, 80)
@@ -135,11 +146,11 @@ def test_one_silent_host_keeps_only_what_is_needed(site):
     own = site.listen(SERVER, 81)
     for port in 80, 82:
         site.listen(A, port)
-    site.agent(A, {"name": "web", "port": 80}, {"name": "sole", "port": 80}, {"name": "reused", "port": 82},
-               {"name": "local", "address": "127.0.0.1", "port": 81})
+    agent = site.agent(A, {"name": "web", "port": 80}, {"name": "sole", "port": 80}, {"name": "reused", "port": 82},
+                       {"name": "local", "address": "127.0.0.1", "port": 81})
     site.agent(B, {"name": "web", "port": 80})
     wait_until(lambda: site.serves(web=[A, B], sole=[A], reused=[A], local=["127.0.0.1"]))
-    site.block(A)
+    agent.kill()
     wait_until(lambda: site.serves(web=[B], local=[]))
     stays(lambda: site.serves(sole=[A], reused=[A]), 2)
     assert site.alerts().keys() == {f"host {A}"}
@@ -147,9 +158,11 @@ def test_one_silent_host_keeps_only_what_is_needed(site):
     own.setblocking(False)
     pytest.raises(BlockingIOError, own.accept)
 
-    site.call("REGISTER", "other", A, 82)
+    site.call("REGISTER", "other", A, 80)  # The request does not come from that address, so it proves nothing.
+    with site.hosts[A]:
+        site.server.cli(*site.client_options, "register", "other", A, 82)
     wait_until(lambda: site.serves(reused=[]))
-    assert site.serves(sole=[A])
+    stays(lambda: site.serves(sole=[A]), 2)
     write_secret(site.tokens, "admin admin-token-123 admin\n")
     reload(site.server)
     wait_until(lambda: site.serves(sole=[]), what="the lease of a revoked token expires")

@@ -59,6 +59,7 @@ struct probe_transfer {
     bool must_reconnect;          /* see struct probe_job */
     bool is_insecure, is_hidden;  /* derived from the check, which a concurrency test may outlive */
     bool has_socket;              /* The guard allowed an address. */
+    bool is_unanswered;           /* See connection_is_unanswered. It was true of `fd` when that was closed. */
     int open_errno;               /* errno of a failed socket() call, which libcurl does not report */
     char error[CURL_ERROR_SIZE];  /* libcurl's error message */
 };
@@ -105,6 +106,8 @@ static struct probe_result failure_of(const struct probe_transfer *t, CURLcode c
     if (code == CURLE_GOT_NOTHING)
         return result_error("connection closed without a response");
     int os_errno = transfer_errno(t);
+    if (code == CURLE_COULDNT_CONNECT && os_errno == ECONNREFUSED && t->is_unanswered)
+        return result_of_errno(EHOSTUNREACH, DIAL_REJECTED);
     if (code == CURLE_COULDNT_CONNECT && os_errno != 0)
         return result_of_errno(os_errno, dial_strerror(os_errno));
     bool has_lost_connection = code == CURLE_RECV_ERROR || code == CURLE_SEND_ERROR;
@@ -194,6 +197,7 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
         t->open_errno = ENOMEM;
         return CURL_SOCKET_BAD;
     }
+    t->is_unanswered = false;
     if (t->is_hidden)
         hide_connection(t->fd);
     t->owner->connections->n++;
@@ -204,6 +208,9 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
 static int close_socket(void *arg, curl_socket_t fd)
 {
     struct probe_net *n = arg;
+    if (connection_is_unanswered(fd)) /* libcurl closes a failed socket before it ends the transfer. */
+        LIST_FOR_EACH (struct probe_transfer, t, &n->running, link)
+            t->is_unanswered |= t->fd == fd;
     holds_forget_socket(&n->holds, fd);
     n->connections->n--;
     return close(fd);

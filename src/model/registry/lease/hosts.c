@@ -160,10 +160,19 @@ static struct claim claim_of(const struct registry *r, const struct instance_spe
                           .holder = holder != NULL ? hash_text(holder, r->key) : 0};
 }
 
+/* Any writer can register any address, but only the host that has an address can send from it. */
+static bool is_sent_from_own_address(const struct instance_spec *d, const struct actor *actor)
+{
+    char address[ADDRESS_TEXT_MAX];
+    return actor != NULL && strcmp(spec_target(d, NULL, address), actor->client) == 0;
+}
+
 void hosts_note_claim(struct registry *r, const struct instance_spec *old, const struct instance_spec *d,
-                      uint64_t now_ms)
+                      const struct actor *actor, uint64_t now_ms)
 {
     if (r->hosts.claims == NULL || (old != NULL && spec_same_endpoint(old, d)))
+        return;
+    if (!is_sent_from_own_address(d, actor))
         return;
     struct claim claim = claim_of(r, d);
     claim.at_ms = now_ms;

@@ -30,9 +30,10 @@ void hosts_fini(struct client_hosts *h);
  * which may take seconds if there are thousands, and for a while afterwards, in which the last hosts return. */
 bool hosts_are_mostly_silent(struct registry *r, uint64_t now_ms);
 
-/* Notes that a client has registered `d`, if its address and port differ from those of `old`, which may be NULL. */
+/* Notes that a client has registered `d`, if its address and port differ from those of `old`, and the request has come
+ * from that address. `old` and `actor` may be NULL. */
 void hosts_note_claim(struct registry *r, const struct instance_spec *old, const struct instance_spec *d,
-                      uint64_t now_ms);
+                      const struct actor *actor, uint64_t now_ms);
 /* Returns whether a client other than the holder of `d` has newly registered its address and port after `since_ms`. It
  * may forget that after thousands of other registrations. */
 bool hosts_have_rival_claim(const struct registry *r, const struct instance_spec *d, uint64_t since_ms);

@@ -86,22 +86,17 @@ def test_failing_check_overrides_the_restored_state(checked):
     wait_until(lambda: state(s, "web", "c") == "critical")
 
 
-def test_downtime_longer_than_the_lease_resets_health(checked):
-    s, target = checked
-    restart(s, LEASE_S + 1)
-    assert s.query_records(NAME, "A") == []
-    assert [(r["id"], r["state"]) for r in rows(s)] == [("a", "starting"), ("b", "starting")]
-    target.delay.set()
-    wait_until(lambda: sorted(s.query_records(NAME, "A")) == ["10.0.0.1", "10.0.0.2"])
-
-
-def test_downtime_is_compared_with_each_lease(checked):
-    s, target = checked
-    s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "b", "TTL", "10m", "CHECK",
-           f"http://127.0.0.1:{target.port}/ interval=10m timeout=10m")
-    assert state(s, "web", "b") == "passing"
-    restart(s, LEASE_S + 1)
-    assert s.query_records(NAME, "A") == ["10.0.0.2"]
+def test_long_downtime_keeps_health_and_tags_until_the_first_result(store_server):
+    s = store_server
+    with HttpTarget() as target:
+        spec = f"http://127.0.0.1:{target.port}/ interval=10m timeout=10m"
+        s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "CHECK", spec, "CHECK", f"{spec} tag=primary")
+        wait_until(lambda: s.query_records("primary.web.service.local", "A") == ["10.0.0.1"])
+        target.delay_s, target.status = 60, 500
+        restart(s, 86400)
+        assert s.query_records(NAME, "A") == s.query_records("primary.web.service.local", "A") == ["10.0.0.1"]
+        target.delay.set()
+        wait_until(lambda: [(r["state"], r["tags"]) for r in rows(s)] == [("critical", [])])
 
 
 def test_critical_instance_is_reset_to_starting(store_server):
@@ -226,20 +221,13 @@ def static_instances(tmp_path):
         s.clean()
 
 
-@pytest.mark.parametrize("kill", [False, True])
-def test_static_instances_are_served_immediately(static_instances, kill):
+@pytest.mark.parametrize("downtime_s, kill", [(LEASE_S // 2, False), (LEASE_S // 2, True), (86400, False)])
+def test_static_instances_are_served_immediately(static_instances, downtime_s, kill):
     s, path = static_instances
     wait_until(lambda: s.call("INFO", "store")["store_waiting"] == 0)  # health state is saved asynchronously
-    restart(s, LEASE_S // 2, kill)
+    restart(s, downtime_s, kill)
     assert sorted(s.query_records(NAME, "A")) == ["10.0.0.1", "10.0.0.3"]
     assert [r["state"] for r in rows(s)] == ["passing", "draining", "passing"]
-
-
-def test_long_downtime_resets_static_instance_health(static_instances):
-    s, path = static_instances
-    restart(s, 86400)
-    assert s.query_records(NAME, "A") == []
-    assert [r["state"] for r in rows(s)] == ["starting", "draining", "starting"]
 
 
 def test_state_of_removed_static_instances_is_deleted(static_instances):

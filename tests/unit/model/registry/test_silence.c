@@ -250,12 +250,17 @@ static void only_a_new_claim_of_the_same_endpoint_ends_the_stay(void **state)
 {
     static const struct {
         const char *before, *after; /* Registered before the last renewal, and during the silence. */
+        const char *sender;
         bool stays;
     } rows[] = {
-        {"10.0.0.9 9", "10.0.0.1 97", false},          {"10.0.0.9 9", "10.0.0.1 97 holder=x", false},
-        {"10.0.0.9 9", "10.0.0.1 97 holder=a", true},  {"10.0.0.9 9", "10.0.0.1 98", true},
-        {"10.0.0.9 9", "10.0.0.1 4193", true},         {"10.0.0.9 9", "10.0.0.2 97", true},
-        {"10.0.0.1 97", "10.0.0.1 97 weight=2", true},
+        {"10.0.0.9 9", "10.0.0.1 97", "10.0.0.1", false},
+        {"10.0.0.9 9", "10.0.0.1 97", "10.0.0.9", true},
+        {"10.0.0.9 9", "10.0.0.1 97 holder=x", "10.0.0.1", false},
+        {"10.0.0.9 9", "10.0.0.1 97 holder=a", "10.0.0.1", true},
+        {"10.0.0.9 9", "10.0.0.1 98", "10.0.0.1", true},
+        {"10.0.0.9 9", "10.0.0.1 4193", "10.0.0.1", true},
+        {"10.0.0.9 9", "10.0.0.2 97", "10.0.0.2", true},
+        {"10.0.0.1 97", "10.0.0.1 97 weight=2", "10.0.0.1", true},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         restart();
@@ -266,7 +271,7 @@ static void only_a_new_claim_of_the_same_endpoint_ends_the_stay(void **state)
         run("at 8s");
         run("probe web a 0 passing");
         run("at 25s");
-        run("register db x %s ttl=0", rows[i].after);
+        run("register db x %s ttl=0 by=\"t %s resp\"", rows[i].after, rows[i].sender);
         run("at 45s");
         if (is_served("a") != rows[i].stays)
             fail_msg("row %zu", i);
@@ -316,7 +321,7 @@ static void lease_is_extended_in_steps_until_another_client_claims_the_port(void
     run("at 4s");
     run("probe web a 0 passing");
     assert_non_null(strstr(run("at 36s"), "lease of web/a ends at 45."));
-    run("register db x 10.0.0.1 97 ttl=0");
+    run("register db x 10.0.0.1 97 ttl=0 by=\"t 10.0.0.1 resp\"");
     run("at 46s");
     assert_false(is_served("a"));
 }
