@@ -266,7 +266,8 @@ bool command_authorize(struct command_call *call, enum access_right right, const
     else if (call->server->tokens == NULL)
         command_fail(call, ERR_NOPERM,
                      "permission denied: on a server without tokens, this needs root, the server's user or the "
-                     "group " OPERATOR_GROUP " on the server's host; use sudo there, or create an admin token");
+                     "group " OPERATOR_GROUP " on the server's host; use sudo there, or create an admin token. "
+                     "The group counts only on the Unix socket");
     else
         command_fail_auth(call, "authentication required: send AUTH <token>");
     return false;

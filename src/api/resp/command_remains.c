@@ -39,10 +39,12 @@ static bool is_own(const struct remains *l, const struct instance *i)
     struct registrant by;
     if (registry_file(l->registry, i) != NULL || !spec_registrant(i->spec, &by))
         return false;
+    if (cstr_equal(spec_token(i->spec), l->token)) /* A restore keeps the author, but has its own credential. */
+        return true;
     if (by.credential == NULL)
         return strcmp(by.name, l->token) == 0;
     if (l->stored == NULL) /* The secret of a configured token is forgotten with it. */
-        return cstr_equal(spec_token(i->spec), l->token);
+        return false;
     return registrant_is(&by, l->token, l->stored->hash) || token_had_hash(l->stored, by.credential, CREDENTIAL_LEN);
 }
 

@@ -63,6 +63,7 @@ static void add_row(struct screen_table *table, const struct reply *token)
     screen_cell(table, reply_field_text(token, "name", "?"));
     screen_cell(table, reply_field_text(token, "source", "?"));
     screen_cell(table, buf_cstr(&changed));
+    screen_cell(table, reply_field_text(token, "author", "-"));
     screen_cell(table, last_used(token, idle));
     screen_cell(table, reply_field_is_true(token, "revoked") ? "(revoked)" : reply_field_text(token, "rights", "?"));
     buf_fini(&changed);
@@ -87,8 +88,8 @@ static int list(struct cli *cli)
         buf_puts(&out, "no tokens\n");
     } else {
         struct screen_table table;
-        screen_table_begin(&table, (const char *const[]){"NAME", "SOURCE", "CHANGED", "LAST USED", "RIGHTS", NULL},
-                           false);
+        screen_table_begin(
+            &table, (const char *const[]){"NAME", "SOURCE", "CHANGED", "AUTHOR", "LAST USED", "RIGHTS", NULL}, false);
         for (size_t i = 0; i < tokens.n; i++)
             add_row(&table, &tokens.items[i]);
         screen_table_end(&table, &out);
@@ -106,12 +107,6 @@ struct name_facts {
     bool has_other_admin; /* Another valid token is one. */
 };
 
-static bool is_valid_admin(const struct reply *token)
-{
-    bool is_admin = false;
-    return access_rights_check(reply_field_text(token, "rights", ""), &is_admin, NULL) == 0 && is_admin;
-}
-
 static struct name_facts facts_about(const char *name, const struct reply *tokens)
 {
     struct name_facts facts = {.is_stored = false};
@@ -120,10 +115,10 @@ static struct name_facts facts_about(const char *name, const struct reply *token
         bool has_name = strcmp(reply_field_text(token, "name", ""), name) == 0;
         if (has_name && is_stored(token)) {
             facts.is_stored = true;
-            facts.is_admin = is_valid_admin(token);
+            facts.is_admin = token_is_valid_admin(token);
         } else {
             facts.is_configured |= has_name;
-            facts.has_other_admin |= is_valid_admin(token);
+            facts.has_other_admin |= token_is_valid_admin(token);
         }
     }
     return facts;
@@ -150,7 +145,7 @@ static int confirm_last_admin(const struct token_args *args, const struct name_f
 }
 
 /* Reports the revocation. Unless the name is still in use, it also handles what the token has left behind. */
-static int finish_revocation(struct cli *cli, const struct token_args *args, bool is_in_use)
+static int finish_revocation(struct cli *cli, const struct token_args *args, const struct name_facts *facts)
 {
     struct buf text = {0}, line = {0};
     struct json j = json_line(&line);
@@ -163,7 +158,7 @@ static int finish_revocation(struct cli *cli, const struct token_args *args, boo
         sleep(1); /* Another node may accept the token for that long. */
     json_open(&j, "grants", '[');
     if (status == CLI_OK)
-        status = is_in_use ? fail_configured(args->name) : token_list_grants(cli, args, &j);
+        status = facts->is_configured ? fail_configured(args->name) : token_list_grants(cli, args, facts->is_admin, &j);
     json_close(&j, ']');
     json_open(&j, "remains", '[');
     if (status == CLI_OK)
@@ -195,7 +190,7 @@ static int revoke_stored(struct cli *cli, const struct token_args *args)
     if (status != CLI_OK)
         return status;
     reply_fini(&reply);
-    return finish_revocation(cli, args, facts.is_configured);
+    return finish_revocation(cli, args, &facts);
 }
 
 /* ── create ── */

@@ -253,7 +253,7 @@ static int create_in_store(struct creation *c)
         return cli_usage(c->cli, "%s", e.text);
     int status = choose_client(c);
     if (status == CLI_OK && c->args->replaces && !c->is_first)
-        status = token_confirm_leases(c->cli, c->args);
+        status = token_confirm_replacement(c->cli, c->args);
     if (status == CLI_OK && c->args->output != NULL && !c->is_reused)
         status = secret_write(c->args->output, c->secret);
     if (status != CLI_OK)

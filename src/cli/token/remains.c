@@ -1,5 +1,4 @@
-/* Lists what a revoked token has left behind, and undoes it with ordinary requests. Also lists the leases that
- * a new secret ends. */
+/* Lists what a revoked or replaced token leaves behind, and undoes it with ordinary requests. */
 #include <stdio.h>
 #include <string.h>
 
@@ -7,6 +6,7 @@
 #include "base/xalloc.h"
 #include "cli/token/token.h"
 #include "client/cmdline/screen.h"
+#include "model/access/access.h"
 #include "model/registry/token/token.h"
 
 /* Fills in the request that undoes an item, and returns its length, or 0 for an unknown kind. */
@@ -95,7 +95,7 @@ static int handle_batch(struct cli *cli, const struct token_args *args, const st
         return undo_all(cli, items);
     if (items->n == TOKEN_REMAINS_MAX)
         fputs("  and possibly more\n", stderr);
-    return cli_fail(CLI_OK, "to remove these, repeat the command with --purge");
+    return cli_fail(CLI_OK, "if it was stolen, remove these with `rollcall token revoke %s --purge`", args->name);
 }
 
 /* The revocation has succeeded, so this is an error only with --purge. */
@@ -126,76 +126,92 @@ int token_handle_remains(struct cli *cli, const struct token_args *args, struct 
 
 /* ── tokens and shared settings ── */
 
-static bool is_by(const struct reply *item, const char *name)
+bool token_is_valid_admin(const struct reply *token)
 {
-    return strcmp(reply_field_text(item, "author", ""), name) == 0;
+    bool is_admin = false;
+    return access_rights_check(reply_field_text(token, "rights", ""), &is_admin, NULL) == 0 && is_admin;
 }
 
-/* Appends a line to `text` and an object to `j` for each valid token that `name` has created. */
-static void add_tokens(const struct reply *tokens, const char *name, struct buf *text, struct json *j)
+static bool has_valid_admin(const struct reply *tokens, const char *name)
 {
-    for (size_t i = 0; i < tokens->n; i++) {
-        const struct reply *token = &tokens->items[i];
-        if (!is_by(token, name))
-            continue;
-        buf_printf(text, "  token %s: ", reply_field_text(token, "name", "?"));
-        screen_text(text, reply_field_text(token, "rights", "?"));
-        buf_putc(text, '\n');
-        json_open(j, NULL, '{');
-        json_text(j, "kind", "token");
-        json_members(j, token);
-        json_close(j, '}');
-    }
+    for (size_t i = 0; i < tokens->n; i++)
+        if (strcmp(reply_field_text(&tokens->items[i], "name", ""), name) == 0 &&
+            token_is_valid_admin(&tokens->items[i]))
+            return true;
+    return false;
 }
 
-/* Like add_tokens, for the shared settings that `name` has published. */
-static void add_settings(const struct reply *options, const char *name, struct buf *text, struct json *j)
+struct grants {
+    const char *name; /* of the token that ends */
+    bool is_admin;
+    const struct reply *tokens;
+    struct buf text;
+    struct json *j;
+};
+
+/* An admin can act through a token of its own making, and then revoke that. Nothing links the two any more. */
+static bool is_suspect(const struct grants *g, const struct reply *item)
 {
-    static const char *const parts[][2] = {{"  setting [", "section"}, {"] ", "key"}, {" = ", "value"}};
-    for (size_t i = 0; i < options->n; i++) {
-        const struct reply *option = &options->items[i];
-        if (!is_by(option, name))
+    const char *author = reply_field_text(item, "author", NULL);
+    if (author == NULL)
+        return false;
+    return strcmp(author, g->name) == 0 || (g->is_admin && !has_valid_admin(g->tokens, author));
+}
+
+/* The line of a grant consists of pairs of a literal and a field, which end with NULL. */
+static const char *const token_line[] = {"  token ", "name", ": ", "rights", "  # by ", "author", NULL};
+static const char *const setting_line[] = {"  setting [", "section", "] ",     "key", " = ",
+                                           "value",       "  # by ", "author", NULL};
+
+static void add_grants(struct grants *g, const struct reply *items, const char *kind, const char *const *line)
+{
+    for (size_t i = 0; i < items->n; i++) {
+        const struct reply *item = &items->items[i];
+        if (!is_suspect(g, item))
             continue;
-        for (size_t k = 0; k < ARRAY_LEN(parts); k++) {
-            buf_puts(text, parts[k][0]);
-            screen_text(text, reply_field_text(option, parts[k][1], ""));
+        for (size_t k = 0; line[k] != NULL; k += 2) {
+            buf_puts(&g->text, line[k]);
+            screen_text(&g->text, reply_field_text(item, line[k + 1], ""));
         }
-        buf_putc(text, '\n');
-        json_open(j, NULL, '{');
-        json_text(j, "kind", "setting");
-        json_members(j, option);
-        json_close(j, '}');
+        buf_putc(&g->text, '\n');
+        json_open(g->j, NULL, '{');
+        json_text(g->j, "kind", kind);
+        json_members(g->j, item);
+        json_close(g->j, '}');
     }
 }
 
-int token_list_grants(struct cli *cli, const struct token_args *args, struct json *j)
+int token_list_grants(struct cli *cli, const struct token_args *args, bool was_admin, struct json *j)
 {
     struct reply tokens, settings;
-    struct buf text = {0};
     int status = CLI_OK;
     cli_fetch_optional(cli, "TOKEN", "LIST", &tokens);
     cli_fetch_optional(cli, "SHARED", NULL, &settings);
     if (tokens.type != REPLY_LIST || settings.type != REPLY_LIST)
         status =
             fail_to_list(args, "cannot read the tokens and shared settings; repeat the command with an admin token");
-    add_tokens(&tokens, args->name, &text, j);
-    add_settings(reply_field_list(&settings, "options"), args->name, &text, j);
-    xbuf_check(&text);
-    if (text.len > 0) {
-        cli_fail(CLI_OK,
-                 "the token \"%s\" is the author of these, which stay in effect even with --purge:", args->name);
-        screen_print_to(stderr, &text);
-        cli_fail(CLI_OK, "if it was stolen, undo them with `rollcall token revoke` and `rollcall config apply`");
+
+    struct grants g = {.name = args->name, .tokens = &tokens, .j = j};
+    g.is_admin = was_admin || has_valid_admin(&tokens, args->name);
+    add_grants(&g, &tokens, "token", token_line);
+    add_grants(&g, reply_field_list(&settings, "options"), "setting", setting_line);
+    xbuf_check(&g.text);
+    if (g.text.len > 0) {
+        cli_fail(CLI_OK, "these may come from the token \"%s\", and stay in effect even with --purge:", args->name);
+        screen_print_to(stderr, &g.text);
     }
-    buf_fini(&text);
+    if (g.text.len > 0 || g.is_admin)
+        cli_fail(CLI_OK, "a stolen admin token can hide its traces; after a theft, review all of `rollcall token list` "
+                         "and `rollcall config show --sources`");
+    buf_fini(&g.text);
     reply_fini(&tokens);
     reply_fini(&settings);
     return status;
 }
 
-/* ── leases ── */
+/* ── a new secret ── */
 
-int token_confirm_leases(struct cli *cli, const struct token_args *args)
+static int confirm_leases(struct cli *cli, const struct token_args *args)
 {
     struct reply leases;
     int status = cli_request_unchecked(cli, (const char *const[]){"TOKEN", "LEASES", args->name}, 3, &leases);
@@ -204,7 +220,8 @@ int token_confirm_leases(struct cli *cli, const struct token_args *args)
     if (reply_is_unavailable(&leases)) {
         status = cli_fail(CLI_REFUSED, "token create failed: %s", leases.text);
     } else if (leases.n > 0) { /* An older server has no such list. The replacement reports any other error. */
-        cli_fail(CLI_OK, "these instances leave DNS unless their clients get the new secret before the lease ends:");
+        cli_fail(CLI_OK,
+                 "these instances leave DNS when their leases end, unless a client renews them with a valid token:");
         for (size_t i = 0; i < leases.n; i++)
             print_item(&leases.items[i]);
         cli_fail(CLI_OK, "to rotate a token without a gap, create one with a new name, and revoke the old one later");
@@ -212,4 +229,14 @@ int token_confirm_leases(struct cli *cli, const struct token_args *args)
     }
     reply_fini(&leases);
     return status;
+}
+
+int token_confirm_replacement(struct cli *cli, const struct token_args *args)
+{
+    struct buf unused = {0};
+    struct json j = json_line(&unused);
+    (void)token_list_grants(cli, args, false, &j); /* Without --purge, these two cannot fail. */
+    (void)token_handle_remains(cli, args, &j);
+    buf_fini(&unused);
+    return confirm_leases(cli, args);
 }

@@ -33,6 +33,7 @@ struct access_token {
     enum token_source source;
     char *rights; /* owned; the words, separated by single spaces */
     bool is_admin;
+    bool always_had_credentials; /* The secret is newer than FEATURE_CREDENTIAL, as the token's author shows. */
     struct quota quota;
     struct pattern *patterns;
     size_t n;
@@ -397,7 +398,9 @@ static int add_stored(struct access_tokens *t, const struct registry *r)
     while ((from = registry_next_token(r, &cursor)) != NULL) {
         if (from->is_revoked)
             continue;
-        int rc = add_token(&p, t, token_of(from->name, from->hash, SOURCE_STORE), from->rights, from->rights_len);
+        struct access_token token = token_of(from->name, from->hash, SOURCE_STORE);
+        token.always_had_credentials = from->author[0] != '\0';
+        int rc = add_token(&p, t, token, from->rights, from->rights_len);
         if (rc == ERR_NOMEM)
             return rc;
     }
@@ -637,6 +640,8 @@ bool access_may_still_write(const struct access_tokens *t, const struct registra
     for (size_t i = 0; t != NULL && i < t->n; i++) {
         const struct access_token *token = &t->list[i];
         const struct access_client client = {.token = token};
+        if (registrant->credential == NULL && token->always_had_credentials) /* It was an earlier secret. */
+            continue;
         if (registrant_is(registrant, token->name, token->hash) && access_allows(&client, RIGHT_WRITE, service))
             return true;
     }

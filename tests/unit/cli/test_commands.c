@@ -328,6 +328,7 @@ static void ls_counts_the_issues_of_a_service(void **state)
 #define REMAINS "> TOKEN LIST\n< []\n> SHARED\n< {}\n> TOKEN REMAINS ci\n"
 #define KEEP    REVOKE "revoked ci\n" REMAINS
 #define PURGE   REVOKE "revoked ci\n(1 s pass)\n" REMAINS
+#define ADVICE  "rollcall: if it was stolen, remove these with `rollcall token revoke ci --purge`\n"
 #define CANNOT  "rollcall: cannot list what the token has left behind: "
 #define REMOVES "rollcall: removing what token \"ci\" has left behind:\n"
 #define HOLD    "{'kind':'hold','service':'web','id':'a'}"
@@ -339,10 +340,10 @@ static void tokens_are_listed_with_their_latest_use(void **state)
            "< [{'name':'a','source':'file','rights':'read=*','clients':[{'idle_ms':9000},{'idle_ms':999}]},"
            "{'name':'b','source':'file','rights':'read=*','clients':[{'idle_ms':1000}]},"
            "{'name':'c','source':'file','rights':'read=*'}]\n"
-           "NAME  SOURCE  CHANGED  LAST USED  RIGHTS\n"
-           "a     file    -        now        read=*\n"
-           "b     file    -        1s         read=*\n"
-           "c     file    -        -          read=*\n");
+           "NAME  SOURCE  CHANGED  AUTHOR  LAST USED  RIGHTS\n"
+           "a     file    -        -       now        read=*\n"
+           "b     file    -        -       1s         read=*\n"
+           "c     file    -        -       -          read=*\n");
     expect("token list", CLI_OK, "> TOKEN LIST USAGE\n< -BADARG expected HASHES\n> TOKEN LIST\n< []\nno tokens\n");
     expect("token list", CLI_UNREACHABLE, "> TOKEN LIST USAGE\n< lost\nrollcall: ...\n");
 }
@@ -353,8 +354,7 @@ static void a_revocation_lists_what_the_token_has_left_behind(void **state)
     expect("token revoke ci", CLI_OK,
            KEEP "< [{'kind':'instance','service':'web','id':'a','address':'10.0.0.5','port':80}]\n"
                 "rollcall: the token \"ci\" has left behind:\n"
-                "  instance web a address=10.0.0.5 port=80\n"
-                "rollcall: to remove these, repeat the command with --purge\n");
+                "  instance web a address=10.0.0.5 port=80\n" ADVICE);
     expect("token revoke ci --json", CLI_OK,
            REVOKE REMAINS
            "< [{'kind':'hold'}]\n..."
@@ -389,7 +389,7 @@ static void a_full_list_may_be_incomplete(void **state)
     buf_puts(&transcript, KEEP "< [0");
     for (int i = 1; i < TOKEN_REMAINS_MAX; i++)
         buf_puts(&transcript, ",0");
-    buf_puts(&transcript, "]\n...  and possibly more\nrollcall: to remove these, repeat the command with --purge\n");
+    buf_puts(&transcript, "]\n...  and possibly more\n" ADVICE);
     expect("token revoke ci", CLI_OK, buf_cstr(&transcript));
     buf_fini(&transcript);
 }

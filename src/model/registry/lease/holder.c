@@ -53,11 +53,9 @@ bool renewal_is_foreign(const struct entry *e, const char *holder, const struct 
     return holder != NULL || registrant_is_revoked(&e->pub);
 }
 
-bool holder_may_return(const struct entry *e, const char *holder)
+bool holder_may_return(const struct entry *e)
 {
     const struct instance *i = &e->pub;
-    if (!holder_is_superseded(e, holder)) /* Only the token differs, as after a rotation. */
-        return true;
     if (i->state == STATE_LOST || registrant_is_revoked(i))
         return true;
     if (holder_of(e) == NULL) /* The server could not notice the end of its client. */

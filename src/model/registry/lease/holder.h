@@ -11,7 +11,7 @@ bool registrant_is_revoked(const struct instance *i);
 bool holder_is_superseded(const struct entry *e, const char *holder);
 /* Returns whether a RENEW would prolong a registration that is not the client's own. `actor` may be NULL. */
 bool renewal_is_foreign(const struct entry *e, const char *holder, const struct actor *actor);
-/* Returns whether a client whose renewal is foreign may register again, instead of waiting for the lease to end. */
-bool holder_may_return(const struct entry *e, const char *holder);
+/* Returns whether a superseded holder may register again, instead of waiting for the lease to end. */
+bool holder_may_return(const struct entry *e);
 
 #endif

@@ -276,8 +276,11 @@ static int reply_superseded(struct registry *r, struct op *op, uint64_t now_ms, 
         reply_ok(r, out, op->request);
     else if (op->cause == OP_DRAIN)
         reply_drained(r, op, now_ms, out);
+    else if (!holder_is_superseded(e, op->holder))
+        reply_error(r, out, op->request, ERR_NOLEASE, "another token has registered the id \"%s\"; register it again",
+                    e->pub.spec->id);
     else
-        reply_error(r, out, op->request, holder_may_return(e, op->holder) ? ERR_NOLEASE : ERR_BLOCKED,
+        reply_error(r, out, op->request, holder_may_return(e) ? ERR_NOLEASE : ERR_BLOCKED,
                     "another client has registered the id \"%s\"", e->pub.spec->id);
     op_free(r, op);
     return 0;

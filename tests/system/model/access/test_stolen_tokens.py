@@ -1,6 +1,7 @@
 """Revoking or replacing a token ends what it has taken, and rotating one costs an honest client nothing."""
 
 import json
+import os
 import socket
 
 import pytest
@@ -61,7 +62,7 @@ def test_holder_counts_only_with_its_token(site, rights, options):
     site.send(app, f"REGISTER web {HONEST} 80 ID a HOLDER h")
     assert site.send(app, "RENEW web a HOLDER h") == 30
     site.send(stolen, f"REGISTER web {THIEF} 80 ID a HOLDER h {options}")
-    assert site.send(app, "RENEW web a HOLDER h").startswith("NOLEASE")
+    assert site.send(app, "RENEW web a HOLDER h").startswith("NOLEASE another token")
     assert not isinstance(site.send(app, "RENEW web a"), Error), "a script may renew for a valid token"
     site.cli("token", "revoke", "stolen")
     assert site.send(app, "RENEW web a").startswith("NOLEASE")
@@ -124,6 +125,22 @@ def test_replacing_a_secret_ends_its_leases(server, tmp_path, rights):
     assert site.cli("token", "create", "stolen", rights, "--replace", stdin="").stdout != "", "nothing is at stake"
 
 
+def test_replacing_a_secret_ends_a_lease_of_1_1(server, tmp_path, release_1_1):
+    options = {"registry.lease_default": "3s", "registry.lease_min": "1s", "store.type": "sqlite",
+               "store.path": "{directory}/registry.db"}
+    site = Site(server(options=options, programs=release_1_1), tmp_path)
+    with socket.create_server(("0.0.0.0", 0), backlog=1000) as backend:
+        port = backend.getsockname()[1]
+        site.send(site.token_file.read_text(), f"REGISTER web {HONEST} {port} ID honest HOLDER h CHECK tcp://")
+        site.send(site.create("stolen", "write=web"), f"REGISTER web {THIEF} {port} ID thief HOLDER t CHECK tcp://")
+        wait_until(lambda: [row["silent"] for row in site.rows()] == ["checked"] * 2)
+        site.s.use_programs(os.path.dirname(os.environ["ROLLCALLD"]))
+        site.s.restart()
+        site.create("stolen", "write=web", "--replace", "--yes")
+        site.wait_for(HONEST)
+        stays(lambda: site.addresses() == [HONEST], 1, "the silent instance of another token is served")
+
+
 @pytest.mark.parametrize("client", ["agent", "restarted agent", "keep"])
 def test_rotation_leaves_no_gap(site, start_agent, client):
     def rotate(restart=lambda: None):
@@ -172,6 +189,28 @@ def test_revocation_lists_what_an_admin_token_has_granted(site):
     apply(site.admin.path, "[dns]\nttl = 4\n")
     site.cli("token", "revoke", "spare")
     assert grants() == ([], [], "")
+
+
+@pytest.mark.parametrize("command", ["revoke stolen", "create stolen admin --replace"])
+def test_listing_includes_the_work_of_a_discarded_token(site, command):
+    stolen = private_file(site.directory / "stolen.token", site.create("stolen", "admin"))
+    site.send(stolen.read_text(), f"REGISTER web {THIEF} 80 ID thief TTL 0")
+    discarded = site.directory / "discarded.token"
+    site.s.cli("--token-file", stolen, "token", "create", "discarded", "admin", "--output", discarded)
+    site.s.cli("--token-file", discarded, "token", "create", "spare", "admin")
+    site.s.cli("--token-file", stolen, "token", "revoke", "discarded")
+    assert site.cli("token", "revoke", "app").stderr == "", "only an admin could have done that"
+    text = site.cli("token", *command.split()).stderr
+    assert "token spare: admin  # by discarded" in text and "instance web thief" in text and "boss" not in text
+
+
+def test_restored_instance_is_still_listed(site):
+    site.send(site.token_file.read_text(), f"REGISTER web {THIEF} 80 ID thief TTL 0")
+    backup = site.directory / "backup.json"
+    site.cli("backup", backup)
+    site.cli("deregister", "web", "thief")
+    site.cli("restore", "--deregistered", backup)
+    assert "instance web thief" in site.cli("token", "revoke", "app").stderr
 
 
 def test_no_interface_shows_the_credential(site):

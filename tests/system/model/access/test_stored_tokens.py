@@ -194,7 +194,7 @@ def test_stored_and_file_tokens_form_one_set(server, tmp_path):
     stored = token("create", "writer", "write=web").stdout.strip()
     assert [register(s, "web", stored), register(s, "payroll", stored), register(s, "payroll", secret("writer"))] == \
         [200, 403, 200]
-    assert re.search(r"writer +file +- +\w+ +write=payroll\nwriter +store +20\S+ \S+ +\w+ +write=web\n",
+    assert re.search(r"writer +file +- +- +\w+ +write=payroll\nwriter +store +20\S+ \S+ +admin +\w+ +write=web\n",
                      token("list").stdout)
     for name in ("writer", "reader"):
         done = token("revoke", name)
