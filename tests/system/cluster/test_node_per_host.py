@@ -50,6 +50,11 @@ class Fleet(Cluster):
         with self.network[n]:
             return put(self[n], path, body)
 
+    def local_cli(self, n, *args, **kw):
+        """Runs the client on host `n`, whose node takes root for an operator."""
+        with self.network[n]:
+            return self[n].cli(*args, **kw)
+
     def register_web(self):
         for n in range(3):
             assert self.local(n, "agent/service/register", {**WEB, "Check": LOCALHOST}) == 200
@@ -91,9 +96,9 @@ def owners(node, service):
     return [instance["owner"] or node.node for instance in get(node, f"services/{service}")["instances"]]
 
 
-def backup(node):
-    get(node, "catalog/services?consistent")
-    return json.loads(node.cli("backup", "-").stdout)["services"]
+def backup(fleet, n):
+    get(fleet[n], "catalog/services?consistent")
+    return json.loads(fleet.local_cli(n, "backup", "-").stdout)["services"]
 
 
 def test_dead_host_leaves_dns_and_returns(fleet):
@@ -362,14 +367,13 @@ def test_nodes_are_listed_backed_up_and_removed(fleet):
         fleet.add_host(3)
         assert len(waiting.result(TIMEOUT_S)) == 4
 
-    before = backup(first)
-    first.cli("backup", first.path("backup.json"))
+    before = backup(fleet, 0)
+    fleet.local_cli(0, "backup", first.path("backup.json"))
     fleet.etcd.ctl("del", "--prefix", "/rollcall/instances/")
     fleet.wait_answer("web", [])
-    with fleet.network[1]:
-        fleet[1].cli("restore", "--deregistered", first.path("backup.json"))
+    fleet.local_cli(1, "restore", "--deregistered", first.path("backup.json"))
     fleet.wait_answer("web", ADDRESSES)
-    assert backup(fleet[2]) == before and sorted(owners(fleet[1], "web")) == list(expected)
+    assert backup(fleet, 2) == before and sorted(owners(fleet[1], "web")) == list(expected)
 
     assert fleet.local(2, "agent/service/register", {**WEB, "ID": "web:80", "Check": {"TTL": "1h"}}) == 200
     fleet[2].stop()
@@ -381,7 +385,7 @@ def test_forgotten_host_takes_its_instances_along(fleet):
     fleet.start_nodes({"etcd.session": "2s", "etcd.max_staleness": "1s"})
     fleet.register_web()
     fleet[2].kill()
-    wait_until(lambda: fleet[0].cli("forget", "host2", check=False).returncode == 0, what="the node is forgotten")
+    wait_until(lambda: fleet.local_cli(0, "forget", "host2", check=False).returncode == 0, what="the node is forgotten")
     wait_until(lambda: len(fleet[1].call("NODES")) == 2, what="the node is not listed")
     fleet.wait_answer("web", ADDRESSES[:2])
     assert sorted(owners(fleet[1], "web")) == ["host0", "host1"]
