@@ -151,13 +151,16 @@ revoke_tokens_of() { # NAME
     revoke_tokens "${own[@]}"
 }
 
-# Lists what the host's revoked tokens have left, or removes it with --purge. What an admin token has left is the
-# operator's own work.
+# Lists what the host's revoked tokens have left, or removes it with --purge. What its admin token has left is only
+# listed, because that is the operator's own work unless the host was stolen.
 handle_remains() { # NAME
     local tokens token
-    tokens=$(as_admin token list --json | jq -r '.[] | select(.revoked) | .name' | select_tokens host "$1")
-    for token in $tokens; do
+    tokens=$(as_admin token list --json | jq -r '.[] | select(.revoked) | .name')
+    for token in $(select_tokens host "$1" <<<"$tokens"); do
         as_admin token revoke "$token" --yes ${with_purge:+--purge} >/dev/null
+    done
+    for token in $(select_tokens admin "$1" <<<"$tokens"); do
+        as_admin token revoke "$token" --yes >/dev/null
     done
 }
 

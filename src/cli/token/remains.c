@@ -95,7 +95,8 @@ static int handle_batch(struct cli *cli, const struct token_args *args, const st
         return undo_all(cli, items);
     if (items->n == TOKEN_REMAINS_MAX)
         fputs("  and possibly more\n", stderr);
-    return cli_fail(CLI_OK, "if it was stolen, remove these with `rollcall token revoke %s --purge`", args->name);
+    return cli_fail(CLI_OK, "if it was stolen, remove these with `rollcall token revoke %s --purge`%s", args->name,
+                    args->replaces ? ", which ends the new secret too, and then create the token again" : "");
 }
 
 /* The revocation has succeeded, so this is an error only with --purge. */
@@ -197,7 +198,8 @@ int token_list_grants(struct cli *cli, const struct token_args *args, bool was_a
     add_grants(&g, reply_field_list(&settings, "options"), "setting", setting_line);
     xbuf_check(&g.text);
     if (g.text.len > 0) {
-        cli_fail(CLI_OK, "these may come from the token \"%s\", and stay in effect even with --purge:", args->name);
+        cli_fail(CLI_OK,
+                 "the token \"%s\" or another former admin has written these, and --purge keeps them:", args->name);
         screen_print_to(stderr, &g.text);
     }
     if (g.text.len > 0 || g.is_admin)

@@ -111,7 +111,11 @@ def test_a_stolen_server_loses_all_access(boot):
     app1.run(f"""setsid bash -c 'while sleep 0.2; do
         dig +short +tries=1 @{b.address} all.web.service.local | wc -l; done' </dev/null &>/run/lookups &""")
 
-    b.run("rollcall cluster remove a --force")  # It keeps running, with a valid certificate.
+    a.run("rollcall register planted 10.0.0.66 80 --id a --ttl 0")
+    wait_until(lambda: "planted" in b.run("rollcall ls").stdout)
+    output = b.run("rollcall cluster remove a --force --purge").stderr  # It keeps running, with a valid certificate.
+    assert "instance planted a" in output and "token revoke admin-a --purge" in output
+    assert app1.resolve(b, "planted") == ["10.0.0.66"], "it may be the operator's own"
     assert re.search("has been removed|no host named", b.refusal("rollcall cluster renew a"))  # Its node may restart.
     for stage in "add", "switch", "retire":
         node_key = b.run("rollcall cluster etcdctl get /rollcall/nodes/b").stdout
@@ -124,6 +128,7 @@ def test_a_stolen_server_loses_all_access(boot):
             assert f"app at {app2.address}" in b.refusal("rollcall cluster ca switch")
         app2.join(b, "renew app")
     assert "revoke it: backup\n" in output and "[notify chat] url" in output
+    assert re.search(r"\[notify chat\] url = .* \(by admin-a\)", output)
     b.run("rollcall token create admin-c.2 admin --replace")
     assert "revoke it: backup admin-c.2\n" in b.run("rollcall cluster ca retire").stderr
 
