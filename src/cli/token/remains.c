@@ -203,8 +203,10 @@ int token_list_grants(struct cli *cli, const struct token_args *args, bool was_a
         screen_print_to(stderr, &g.text);
     }
     if (g.text.len > 0 || g.is_admin)
-        cli_fail(CLI_OK, "a stolen admin token can hide its traces; after a theft, review all of `rollcall token list` "
-                         "and `rollcall config show --sources`");
+        cli_fail(CLI_OK,
+                 "a stolen admin token can hide its traces; after a theft, review all of `rollcall ls` and "
+                 "`rollcall config show --sources`, and purge each name in `rollcall token list` that you do not know, "
+                 "even if it is revoked");
     buf_fini(&g.text);
     reply_fini(&tokens);
     reply_fini(&settings);
