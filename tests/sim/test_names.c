@@ -359,6 +359,7 @@ static const struct {
     {blocked_hosts_survive_rejected_probes, AT_SERVER},
     {a_name_is_complete_after_that_cut, AT_AGENT},
     {a_full_etcd_is_like_one_that_is_down, IN(CLUSTER_AGENT)},
+    {a_host_counts_once_without_etcd, IN(CLUSTER_SERVER)},
     {names_do_not_depend_on_etcd, IN(CLUSTER_AGENT)},
     {an_outsider_cannot_hide_an_outage, EVERYWHERE},
 };

@@ -117,12 +117,9 @@ void silent_clients_receive(struct silent_clients *s, const struct instance *i)
     c->n_failures = 0;
 }
 
-/* The processes of a host die together, so they count once. */
 static void add_client(const struct silent_clients *s, struct client_set *set, const struct instance *i)
 {
-    uint64_t hash =
-        spec_has_keeper(i->spec) ? context_hash(s->deps->ctx, spec_keeper_host(i->spec)) : holder_hash(s, i);
-    uint64_t bit = hash % CLIENT_SET_BITS;
+    uint64_t bit = holder_hash(s, i) % CLIENT_SET_BITS;
     uint8_t mask = (uint8_t)(1U << (bit % 8));
     if ((set->bits[bit / 8] & mask) == 0)
         set->n++;

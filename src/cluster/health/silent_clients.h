@@ -18,7 +18,7 @@ enum client_activity {
     CLIENT_LOST,   /* Most clients are heard, the port is closed, and the lease would have expired. */
 };
 
-/* Counts the distinct hosts of clients approximately, by their hashes. */
+/* Counts distinct clients approximately, by their hashes. */
 struct client_set {
     uint8_t bits[CLIENT_SET_BITS / 8];
     uint32_t n;
