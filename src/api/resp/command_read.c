@@ -220,11 +220,9 @@ enum command_outcome command_explain(struct command_call *call)
 
 enum command_outcome command_nodes(struct command_call *call)
 {
-    const struct command_cluster *cluster = call->server->cluster;
     struct resp_backend backend;
 
-    render_nodes(resp_backend_init(&backend, &call->reply), NULL, cluster != NULL ? cluster->nodes : NULL,
-                 &call->client->access);
+    render_nodes(resp_backend_init(&backend, &call->reply), NULL, command_nodes_of(call), &call->client->access);
     return COMMAND_REPLIED;
 }
 

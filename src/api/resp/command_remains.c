@@ -48,13 +48,15 @@ static bool is_own(const struct remains *l, const struct instance *i)
     return registrant_is(&by, l->token, l->stored->hash) || token_had_hash(l->stored, by.credential, CREDENTIAL_LEN);
 }
 
-/* Returns whether an instance of a revoked token can outlast a minute. Without a holder, the renewals of any client
- * keep it. A drain keeps it for a day, and on a drained host it would return to DNS when the drain is undone. */
+/* Returns whether an instance of a revoked token can outlast a minute. */
 static bool may_last(const struct instance *i)
 {
-    bool has_short_lease = i->spec->lease_ms != 0 && i->spec->lease_ms <= SHORT_LEASE_MS;
-    bool has_holder = attribute_count(i->spec, ATTRIBUTE_HOLDER) > 0;
-    return !has_short_lease || !has_holder || instance_keeps_drain(i) || i->is_host_drained;
+    if (i->spec->lease_ms == 0 || i->spec->lease_ms > SHORT_LEASE_MS)
+        return true;
+    if (attribute_count(i->spec, ATTRIBUTE_HOLDER) == 0) /* The renewals of any client keep it. */
+        return true;
+    /* A drain keeps it for a day, and on a drained host it would return to DNS when the drain is undone. */
+    return instance_keeps_drain(i) || i->is_host_drained;
 }
 
 /* Adds an instance of the token, or else its drain of another's. */
