@@ -427,11 +427,8 @@ void inventory_set_address(struct inventory *v, const char *address)
 
 struct inventory *inventory_new(const struct inventory_options *o, uint64_t now_ms)
 {
-    static const struct registry_options limits = {.allow_permanent = true,
-                                                   .max_services = UINT32_MAX,
-                                                   .max_instances = 1,
-                                                   .expiry_slice = EXPIRY_SLICE,
-                                                   .is_partial = true};
+    static const struct registry_options limits = {
+        .allow_permanent = true, .max_services = UINT32_MAX, .max_instances = 1, .expiry_slice = EXPIRY_SLICE};
     struct inventory *v = xmalloc(sizeof(*v));
     *v = (struct inventory){.options = *o, .now_ms = now_ms};
     CSTR_COPY(v->host.name, o->host_name);

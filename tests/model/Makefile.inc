@@ -9,6 +9,5 @@ EXTRA_DIST += \
 	tests/model/expiry.py \
 	tests/model/explore.py \
 	tests/model/health.py \
-	tests/model/silence.py \
 	tests/model/timeout.py \
 	tests/model/timing.py

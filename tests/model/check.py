@@ -10,12 +10,10 @@ from creation import CreationModel
 from expiry import ExpiryModel
 from explore import explore
 from health import ConfirmationModel, OverlayModel
-from silence import SilenceModel
 from timeout import TimeoutModel
 from timing import TimingModel
 
-MODELS = (ExpiryModel, TimingModel, CreationModel, TimeoutModel, BindingModel, ConfirmationModel, OverlayModel,
-          SilenceModel)
+MODELS = (ExpiryModel, TimingModel, CreationModel, TimeoutModel, BindingModel, ConfirmationModel, OverlayModel)
 
 
 def print_counterexample(result):

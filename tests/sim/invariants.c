@@ -354,9 +354,8 @@ static void on_change(void *arg, struct node *n, const struct effect *x)
                         revision);
     *last = revision;
     if (n->is_in_overlay) {
-        const struct instance *i = x->u.change.instance;
-        if (x->u.change.kind != CHANGE_STATE || (i->overlaid != STATE_NONE && i->service->n_served == 0))
-            invariants_fail(t, "node %s: the overlay removed %s or emptied its service", n->name, c->name);
+        if (x->u.change.kind != CHANGE_STATE)
+            invariants_fail(t, "node %s: the overlay removed %s", n->name, c->name);
         return;
     }
     if (e == NULL || revision <= etcd_log_number(e, "offset"))

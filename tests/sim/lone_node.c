@@ -89,7 +89,7 @@ static void trace_request(struct lone_node *n, const struct peer_address *to, co
     case PEER_STATE:
         trace(&n->trace, TOPIC_SEND, "%s: state %s/%s %s at %s%s%s%s", to->node, q->service, q->id, status,
               lone_node_format_revision(n, q->value, text), q->status == CHECK_CRITICAL ? ", " : "",
-              q->status == CHECK_CRITICAL ? failure_kind_name(q->failure) : "", q->serial != 0 ? ", fast" : "");
+              q->status == CHECK_CRITICAL ? failure_kind_name(q->failure) : "", q->finding != 0 ? ", fast" : "");
         break;
     case PEER_FAILED:
         trace(&n->trace, TOPIC_SEND, "%s: %s is %s", to->node, q->id, q->value != 0 ? "silent" : "failing");
@@ -411,10 +411,15 @@ static void on_change(void *arg, const struct effect *effect)
     const struct instance *i = effect->u.change.instance;
     if (n->is_in_module)
         lone_module_on_change(effect);
-    if (i == NULL || effect->u.change.is_removed || effect->u.change.old_state == effect->u.change.new_state)
+    if (i == NULL || effect->u.change.is_removed)
         return;
-    trace(&n->trace, TOPIC_CHANGE, "%s/%s %s%s", i->service->name, i->spec->id,
-          instance_state_name(effect->u.change.new_state), i->overlaid != STATE_NONE ? " in the overlay" : "");
+    char finding[32] = "";
+    if (finding_is_notable(i->finding))
+        snprintf(finding, sizeof(finding), " (%s)", finding_rules[i->finding].name);
+    if (effect->u.change.old_state != effect->u.change.new_state || effect->u.change.has_new_finding)
+        trace(&n->trace, TOPIC_CHANGE, "%s/%s %s%s%s", i->service->name, i->spec->id,
+              instance_state_name(effect->u.change.new_state), finding,
+              i->overlaid != STATE_NONE ? " in the overlay" : "");
 }
 
 static void on_setting(void *arg, const struct registry_setting *setting)

@@ -170,6 +170,7 @@ static void commit(struct pending *p)
         row.spec = model_spec(p->id, op->spec);
         row.owner = op->owner != NULL ? (unsigned)(op->owner - m->nodes[p->node].others) : p->node;
         row.state = op->state;
+        row.finding = op->finding;
         row.drains = op->drains;
         row.has_passed = op->has_passed;
     } else if (op->hold_ms != 0) {
@@ -201,6 +202,7 @@ static void replicate_row(struct node *n, unsigned id, const struct row *row)
                                      .id = ids[id],
                                      .spec = row->spec,
                                      .state = row->state,
+                                     .finding = row->finding,
                                      .drains = row->drains,
                                      .has_passed = row->has_passed,
                                      .hold_ms = row->blocked_until_ms != 0 ? remaining_ms : 0,

@@ -21,7 +21,7 @@ struct row {
     struct instance_spec *spec; /* NULL if the instance is not registered. */
     unsigned owner;
     uint64_t blocked_until_ms; /* End of the re-registration block stored for this id, or 0 if there is none. */
-    uint8_t state, reason;
+    uint8_t state, finding, reason;
     uint32_t drains; /* enum drain */
     bool has_passed;
 };

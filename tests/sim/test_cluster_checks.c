@@ -40,7 +40,7 @@ static void on_change(void *arg, struct node *n, const struct effect *x)
 {
     const struct instance_spec *d = x->u.change.old_spec;
     if (d != NULL && ((struct fixture *)arg)->required & 1U << (d->port - 1))
-        must(instance_state_is_served(x->u.change.new_state));
+        must(instance_state_is_healthy(x->u.change.new_state));
 }
 
 static void run(struct fixture *f, unsigned seconds)
@@ -280,7 +280,7 @@ static void fail_and_recover(struct fixture *f)
     static const unsigned steps[] = {2, 6, 4, ALL, 3};
     for (size_t k = 0; k < sizeof(steps) / sizeof(steps[0]); k++) {
         f->dead = steps[k];
-        must(serves_after(f, DETECT_S + 2, f->dead != ALL ? ALL - f->dead : ALL - 1));
+        must(serves_after(f, DETECT_S + 2, ALL - f->dead));
     }
 }
 
@@ -445,40 +445,13 @@ static void leave_only_node_1(struct fixture *f)
     node_kill(f->t.nodes.node[2]);
 }
 
-/* Node 1 has never reached the first backend, but the others have shown that no firewall rejects it. */
+/* Node 1 has never reached the first backend, which could be behind a firewall. The others are better. */
 static void a_backend_that_died_first_does_not_return(struct fixture *f)
 {
     begin(f, "tcp://");
     leave_only_node_1(f);
     f->refusing = 1;
-    must(serves_after(f, 2 * DETECT_S, ALL - 1));
-    f->refusing = ALL;
-    must(serves_after(f, 40, 0));
-}
-
-/* Node 1 reaches only the first backend, which then fails. */
-static void expect_after_own_backend_fails(struct fixture *f, const char *check, unsigned backends)
-{
-    begin(f, PLAIN);
-    struct node *n = f->t.nodes.node[1];
-    n->host.on_wake(&n->host);
-    register_backend(n, 0, check);
-    must(serves_after(f, 3, ALL) && view(f, 1).owned == 1);
-    f->rejected[1] = ALL - 1;
-    leave_only_node_1(f);
-    must(serves_after(f, 2 * DETECT_S, 1));
-    f->refusing = 1;
-    must(serves_after(f, 40, backends));
-}
-
-static void an_own_network_check_rules_out_a_firewall(struct fixture *f)
-{
-    expect_after_own_backend_fails(f, "tcp://", 0);
-}
-
-static void a_loopback_check_does_not_rule_out_a_firewall(struct fixture *f)
-{
-    expect_after_own_backend_fails(f, "tcp://127.0.0.1:80", ALL - 1);
+    must(serves_after(f, 2 * DETECT_S, ALL - 1) && serves_after(f, 40, ALL - 1));
 }
 
 /* Node 1 loses etcd, its peers and all backends but the first. */
@@ -593,8 +566,6 @@ int main(int argc, char **argv)
         a_firewall_removes_nothing,
         a_rejecting_firewall_does_not_empty_a_service,
         a_backend_that_died_first_does_not_return,
-        an_own_network_check_rules_out_a_firewall,
-        a_loopback_check_does_not_rule_out_a_firewall,
         a_region_is_cut_off,
         a_region_with_fixed_timing_is_cut_off,
         own_checks_keep_their_interval,

@@ -54,7 +54,7 @@ static void on_change(void *arg, struct node *n, const struct effect *x)
     const struct fixture *f = arg;
     const struct instance_spec *d = x->u.change.old_spec;
     if (d != NULL && !f->is_cut[n->index] && (f->required & 1U << (d->port - 1)) != 0)
-        must(instance_state_is_served(x->u.change.new_state));
+        must(instance_state_is_healthy(x->u.change.new_state));
 }
 
 static void on_log(void *arg, struct node *n, const char *event, const char *subject, const char *reason)
@@ -70,7 +70,9 @@ static void send_register(struct fixture *f, unsigned k, enum kind kind)
 {
     struct node *n = node(f, f->node[k]);
     char id[] = {(char)('1' + k), '\0'}, address[IP_ADDRESS_TEXT_MAX];
-    const char *check = "tcp://", *tag = id;
+    char keeper[KEEPER_MAX + 1];
+    const char *check = "tcp://";
+    snprintf(keeper, sizeof(keeper), "app@10.9.1.%u", k + 1);
     snprintf(address, sizeof(address), "10.9.0.%u", f->host[k] + 1);
     struct spec_input in = {.id = id, .address = address, .port = id, .checks = &check, .n_checks = kind == CHECKED};
     if (kind == TAGGED) {
@@ -83,10 +85,8 @@ static void send_register(struct fixture *f, unsigned k, enum kind kind)
         in.lease_ms = 30000;
         in.renew_timeout = "10";
         if (f->is_kept) {
-            in.holder = tag;
-            in.keeper = "app@10.9.0.99";
-            in.tags = &tag;
-            in.n_tags = 1;
+            in.holder = id;
+            in.keeper = keeper;
             check = f->check;
             in.n_checks = check != NULL;
         }
@@ -242,10 +242,10 @@ static void thousands_of_backends_fail(struct fixture *f)
     }
     run(f, 4000);
     const struct service *web = registry_service(node(f, 1)->registry, "web");
-    must(web->n_served == N_INSTANCES + N_BACKENDS);
+    must(web->n_chosen == N_INSTANCES + N_BACKENDS);
     f->refusing = 1;
     run(f, INTERVAL_MS + 400);
-    must(web->n_served == N_BACKENDS - 1);
+    must(web->n_chosen == N_BACKENDS - 1);
 }
 
 static void backends_pause_or_lose_packets(struct fixture *f)
@@ -261,15 +261,14 @@ static void backends_pause_or_lose_packets(struct fixture *f)
         must(find(f, 0, k)->owner == NULL);
 }
 
-/* Slow commits keep the owners from seeing each other's decisions in time. */
 static void owners_time_out_together(struct fixture *f)
 {
     begin(f, CHECKED, spread);
     run(f, 1);
     etcd_model_faults(f->t.nodes.etcd)->delay_us = 100000;
     f->hanging = ALL;
-    must(longest_shortage(f, 26000, 2) <= 700);
-    must(__builtin_popcount(served(f, 0)) == 2 && serves_after(f, 9000, 0));
+    must(longest_shortage(f, 26000, 2) == 0);
+    must(served(f, 0) == ALL && serves_after(f, 9000, 0));
 }
 
 static void owners_time_out_together_without_etcd(struct fixture *f)
@@ -277,11 +276,11 @@ static void owners_time_out_together_without_etcd(struct fixture *f)
     begin(f, CHECKED, spread);
     etcd_model_set_quorum(f->t.nodes.etcd, false);
     f->hanging = ALL - 8;
-    must(longest_shortage(f, 26000, 2) == 0 && __builtin_popcount(served(f, 0)) == 2);
+    must(longest_shortage(f, 26000, 2) == 0 && served(f, 0) == ALL);
     must(serves_after(f, 9000, 8));
 }
 
-/* The owners' writes wait in etcd or time out, while the overlay has already taken the margin. */
+/* The owners' writes wait in etcd or time out, while the overlay applies their verdicts. */
 static void owners_fail_together_while_etcd_stalls(struct fixture *f)
 {
     begin(f, CHECKED, spread);
@@ -349,7 +348,7 @@ static void dead_host_has_most_of_a_service(struct fixture *f)
 {
     begin(f, BOUND, (unsigned[]){0, 0, 0, 1});
     kill_host(f, 0);
-    must(longest_shortage(f, 18000, 2) == 0 && __builtin_popcount(served(f, 1)) == 2);
+    must(longest_shortage(f, 18000, 2) == 0 && served(f, 1) == ALL);
     must(serves_after(f, 7000, 8));
 }
 
@@ -357,8 +356,7 @@ static void dead_host_has_all_of_a_service(struct fixture *f)
 {
     begin(f, BOUND, (unsigned[]){0, 0, 0, 0});
     kill_host(f, 0);
-    must(longest_shortage(f, 7500, 2) == 0 && __builtin_popcount(served(f, 1)) == 2);
-    must(keeps_serving(f, 10000, served(f, 1)));
+    must(longest_shortage(f, 7500, 2) == 0 && keeps_serving(f, 10000, ALL));
 }
 
 static void rebooting_host_stays_out(struct fixture *f)
@@ -599,7 +597,7 @@ static void client_falls_silent(struct fixture *f)
     f->renewing = ALL;
     must(serves_after(f, RENEW_MS + 100, ALL));
     f->renewing = 0;
-    must(longest_shortage(f, 25000, 2) <= 50 && __builtin_popcount(served(f, 0)) == 2);
+    must(longest_shortage(f, 25000, 1) == 0 && served(f, 0) == ALL);
 }
 
 static void client_dies_with_its_node(struct fixture *f)
@@ -636,18 +634,17 @@ static void downtime_does_not_count(struct fixture *f)
     }
 }
 
-/* Each instance is the last with its tag, so only a closed port removes it. */
 static void host_dies_without_etcd(struct fixture *f)
 {
     f->is_kept = true;
     begin(f, RENEWED, remote);
     etcd_model_set_quorum(f->t.nodes.etcd, false);
     run(f, 5000);
-    f->renewing = ALL - 3;
+    f->renewing = 8;
     f->hanging = 1;
-    must(serves_after(f, 25000, ALL - 1) && keeps_serving(f, 20000, ALL - 1));
+    must(serves_after(f, 13000, ALL - 1) && keeps_serving(f, 20000, ALL - 1)); /* Two are only silent. */
     f->hanging = 3;
-    must(serves_after(f, 7000, ALL - 3));
+    must(serves_after(f, 7000, 8));
     f->hanging = 1;
     must(serves_after(f, 3000, ALL - 1));
     etcd_model_set_quorum(f->t.nodes.etcd, true);
@@ -687,7 +684,6 @@ static void verdict_ends_once_it_is_stored(struct fixture *f)
     must(serves_after(f, 15000, ALL));
 }
 
-/* Timeouts alone never empty a service while etcd is down. The other clients' instances have failed in another way. */
 static void last_checked_host_dies_without_etcd(struct fixture *f)
 {
     f->is_kept = true;

@@ -23,6 +23,7 @@
 enum fault { NONE, CRASH, HANG, DROP, ERROR_STATUS, RATE_LIMIT };
 
 struct backend {
+    bool is_served;
     char id[8];
     enum fault fault;
     uint64_t fault_ms, repair_ms;
@@ -57,18 +58,18 @@ static struct fixture {
 static void record_change(const struct effect *x)
 {
     struct backend *b = &f.backends[atoi(x->u.change.instance->spec->id)];
-    bool was_served = instance_state_is_served(x->u.change.old_state);
-    bool is_served = instance_state_is_served(x->u.change.new_state);
-    if (is_served && !was_served)
-        b->returned_ms = f.now_ms;
-    if (was_served && !is_served) {
-        b->left_ms = f.now_ms;
-        f.n_removals++;
+    LIST_FOR_EACH (const struct instance, i, &x->u.change.service->ordered, link) {
+        struct backend *each = &f.backends[atoi(i->spec->id)];
+        if (instance_is_served(i) == each->is_served)
+            continue;
+        each->is_served = !each->is_served;
+        *(each->is_served ? &each->returned_ms : &each->left_ms) = f.now_ms;
+        f.n_removals += !each->is_served;
     }
     if (x->u.change.kind == CHANGE_TAGS && x->u.change.new_spec->n_tags == 0)
         b->untagged_ms = f.now_ms;
-    if (x->u.change.service->n_served < f.fewest_served)
-        f.fewest_served = x->u.change.service->n_served;
+    if (x->u.change.service->n_chosen < f.fewest_served)
+        f.fewest_served = x->u.change.service->n_chosen;
 }
 
 static void feed(const struct event *ev)
@@ -190,6 +191,8 @@ static void run(uint64_t ms)
         for (size_t k = 0; k < n; k++)
             start_probe(&jobs[k]);
         f.now_ms += TICK_MS;
+        if (registry_next_ms(f.registry) <= f.now_ms)
+            feed(&(struct event){.type = EVENT_TIME});
         commit_writes();
         for (unsigned k = 0; k < f.n; k++)
             step_backend(&f.backends[k]);
@@ -225,7 +228,8 @@ static void register_backend(unsigned k, const char *check)
 static void begin_with(unsigned seed, unsigned n, const char *check, const struct service_policy *policy)
 {
     teardown(NULL);
-    f.options = (struct registry_options){.allow_permanent = true, .max_services = 1, .max_instances = BACKENDS_MAX};
+    f.options = (struct registry_options){
+        .allow_permanent = true, .max_services = 1, .max_instances = BACKENDS_MAX, .expiry_slice = 1};
     f.now_ms = SECOND;
     f.rng.state = seed;
     f.n = n;
@@ -234,7 +238,7 @@ static void begin_with(unsigned seed, unsigned n, const char *check, const struc
     for (unsigned k = 0; k < n; k++)
         register_backend(k, check);
     run(3 * SECOND + rng_below(&f.rng, 3 * SECOND));
-    f.fewest_served = registry_service(f.registry, "web")->n_served;
+    f.fewest_served = registry_service(f.registry, "web")->n_chosen;
     assert_int_equal(f.fewest_served, n);
 }
 
@@ -256,18 +260,23 @@ static uint64_t time_in_dns_ms(unsigned k)
     return b->left_ms >= b->fault_ms ? b->left_ms - b->fault_ms : FOREVER;
 }
 
-/* Fails the first `n_failing` instances at once. Returns how many leave within 6 s; the others must take about 30 s. */
+static unsigned n_chosen(void)
+{
+    return registry_service(f.registry, "web")->n_chosen;
+}
+
+/* Fails the first `n_failing` instances at once. Returns how many are out of the name after 6 s. After about 30 s, all
+ * of them must be. */
 static unsigned count_fast_removals(unsigned n_failing, enum fault fault)
 {
-    unsigned n_fast = 0;
     for (unsigned k = 0; k < n_failing; k++)
         inject(k, fault, FOREVER);
-    run(40 * SECOND);
-    for (unsigned k = 0; k < n_failing; k++)
-        if (time_in_dns_ms(k) <= 6 * SECOND)
-            n_fast++;
-        else
-            assert_in_range(time_in_dns_ms(k), 27 * SECOND, (fault == HANG ? 36 : 32) * SECOND);
+    run(6 * SECOND);
+    unsigned n_fast = f.n - n_chosen();
+    run(20 * SECOND);
+    assert_int_equal(n_chosen(), f.n - n_fast);
+    run(4 * SECOND);
+    assert_int_equal(n_chosen(), f.n - n_failing);
     return n_fast;
 }
 
@@ -370,13 +379,14 @@ static void closed_connections_cause_few_probes(void **state)
     assert_int_equal(f.n_removals, 0);
 }
 
-static void half_of_the_service_remains(void **state)
+static void failing_instances_stay_if_they_are_the_majority(void **state)
 {
     static const enum fault faults[] = {HANG, DROP, ERROR_STATUS};
     for (unsigned seed = 0; seed < RUNS; seed++) {
         unsigned n = 1 + seed % 7;
         begin(seed, n, HTTP);
-        assert_int_equal(count_fast_removals(n, faults[seed % 3]), n / 2);
+        unsigned n_failing = 1 + seed / 7 % n;
+        assert_int_equal(count_fast_removals(n_failing, faults[seed % 3]), 2 * n_failing <= n ? n_failing : 0);
     }
 }
 
@@ -387,15 +397,15 @@ static void overload_of_twenty_seconds_keeps_half(void **state)
         inject(k, HANG, 20 * SECOND);
     run(40 * SECOND);
     assert_int_equal(f.fewest_served, 50);
-    assert_int_equal(registry_service(f.registry, "web")->n_served, 100);
+    assert_int_equal(registry_service(f.registry, "web")->n_chosen, 100);
 }
 
-static void last_instance_stays_even_if_it_refuses(void **state)
+static void refusing_instances_stay_only_if_nothing_else_does(void **state)
 {
     for (unsigned seed = 0; seed < RUNS; seed++) {
         unsigned n = 1 + seed % 5;
         begin(seed, n, seed % 2 == 0 ? HTTP : TCP);
-        assert_int_equal(count_fast_removals(n, CRASH), n - 1);
+        assert_int_equal(count_fast_removals(n - seed / 5 % 2, CRASH), seed / 5 % 2 == 1 ? n - 1 : 0);
     }
 }
 
@@ -406,17 +416,8 @@ static void last_instance_leaves_once_another_returns(void **state)
     run(SECOND);
     inject(1, CRASH, FOREVER);
     run(20 * SECOND);
-    assert_in_range(f.backends[1].left_ms, f.backends[0].returned_ms, f.backends[0].returned_ms + 2 * SECOND);
+    assert_in_range(f.backends[1].left_ms, f.backends[0].repair_ms, f.backends[0].repair_ms + 2 * SECOND);
     assert_int_equal(f.fewest_served, 1);
-}
-
-static void last_instance_leaves_if_another_cluster_takes_over(void **state)
-{
-    const struct service_policy policy = {.ttl_s = 1, .failover = {1}};
-    begin_with(0, 1, HTTP, &policy);
-    assert_int_equal(count_fast_removals(1, CRASH), 1);
-    begin_with(0, 1, HTTP, &policy);
-    assert_int_equal(count_fast_removals(1, HANG), 0);
 }
 
 static void established_failure_is_probed_at_the_interval(void **state)
@@ -432,11 +433,6 @@ static void established_failure_is_probed_at_the_interval(void **state)
 }
 
 /* ── slow targets ── */
-
-static unsigned n_served(void)
-{
-    return registry_service(f.registry, "web")->n_served;
-}
 
 static unsigned count_probes(unsigned k, uint64_t ms)
 {
@@ -466,7 +462,7 @@ static void slow_instances_are_served(void **state)
         f.n_removals = 0;
         run(600 * SECOND);
         assert_int_equal(f.n_removals, 0);
-        assert_int_equal(n_served(), n);
+        assert_int_equal(n_chosen(), n);
     }
 }
 
@@ -478,7 +474,7 @@ static void new_slow_instance_is_served_and_stays(void **state)
         begin(seed, 3, HTTP);
         add_backend(checks[seed % 4], NULL, work_ms);
         run(work_ms + 100);
-        assert_int_equal(n_served(), 4);
+        assert_int_equal(n_chosen(), 4);
         run(600 * SECOND);
         assert_int_equal(f.n_removals, 0);
     }
@@ -518,46 +514,13 @@ static void pause_changes_no_timing(void **state)
     }
 }
 
-static void last_instance_with_a_tag_has_ten_seconds(void **state)
-{
-    static const struct {
-        enum fault fault;
-        uint64_t min_ms, max_ms;
-    } rows[] = {{HANG, 10 * SECOND, 14 * SECOND}, {DROP, 10 * SECOND, 14 * SECOND}, {CRASH, 1, 300}};
-    for (unsigned seed = 0; seed < RUNS; seed++) {
-        begin(seed, 1, HTTP);
-        add_backend(HTTP, "primary", 0);
-        run(3 * SECOND + rng_below(&f.rng, 3 * SECOND));
-        inject(1, HANG, 9500);
-        run(20 * SECOND);
-        assert_int_equal(f.n_removals, 0);
-        inject(1, rows[seed % 3].fault, FOREVER);
-        run(20 * SECOND);
-        assert_in_range(time_in_dns_ms(1), rows[seed % 3].min_ms, rows[seed % 3].max_ms);
-    }
-}
-
-static void only_the_last_instance_with_a_tag_is_waited_for(void **state)
-{
-    for (unsigned seed = 0; seed < RUNS; seed++) {
-        begin(seed, 4, HTTP);
-        add_backend(HTTP, "Replica", 0);
-        add_backend(HTTP, "replica", 0);
-        run(3 * SECOND + rng_below(&f.rng, 3 * SECOND));
-        inject(4, HANG, 8 * SECOND);
-        inject(5, HANG, 8 * SECOND);
-        run(20 * SECOND);
-        assert_int_equal(f.n_removals, 1);
-    }
-}
-
-static void last_holder_of_a_check_tag_has_ten_seconds(void **state)
+static void last_holder_of_a_check_tag_outlasts_timeouts(void **state)
 {
     static const struct {
         enum fault fault;
         uint64_t min_ms, max_ms;
     } rows[] = {
-        {HANG, 10 * SECOND, 14 * SECOND}, {DROP, 10 * SECOND, 14 * SECOND}, {CRASH, 1, 300}, {ERROR_STATUS, 1, 2500}};
+        {HANG, 27 * SECOND, 37 * SECOND}, {DROP, 27 * SECOND, 32 * SECOND}, {CRASH, 1, 300}, {ERROR_STATUS, 1, 2500}};
     for (unsigned seed = 0; seed < RUNS; seed++) {
         const struct backend *b = &f.backends[0];
         begin(seed, 1, HTTP " tag=primary");
@@ -565,19 +528,19 @@ static void last_holder_of_a_check_tag_has_ten_seconds(void **state)
         run(20 * SECOND);
         assert_int_equal(b->untagged_ms, 0);
         inject(0, rows[seed % 4].fault, FOREVER);
-        run(20 * SECOND);
+        run(40 * SECOND);
         assert_in_range(b->untagged_ms - b->fault_ms, rows[seed % 4].min_ms, rows[seed % 4].max_ms);
     }
 }
 
 static void one_holder_of_a_check_tag_outlasts_a_pause(void **state)
 {
-    for (unsigned seed = 0; seed < 10 * RUNS; seed++) { /* In a few runs, both time out before either write. */
+    for (unsigned seed = 0; seed < 10 * RUNS; seed++) {
         begin(seed, 2, HTTP " tag=replica");
         inject(0, HANG, 8 * SECOND);
         inject(1, HANG, 8 * SECOND);
         run(7900);
-        assert_int_equal((f.backends[0].untagged_ms != 0) + (f.backends[1].untagged_ms != 0), 1);
+        assert_true(f.backends[0].untagged_ms == 0 || f.backends[1].untagged_ms == 0);
     }
 }
 
@@ -647,20 +610,17 @@ int main(void)
         TEST(suspension_of_the_server_removes_nothing),
         TEST(crash_just_after_a_reload_is_noticed),
         TEST(closed_connections_cause_few_probes),
-        TEST(half_of_the_service_remains),
+        TEST(failing_instances_stay_if_they_are_the_majority),
         TEST(overload_of_twenty_seconds_keeps_half),
-        TEST(last_instance_stays_even_if_it_refuses),
+        TEST(refusing_instances_stay_only_if_nothing_else_does),
         TEST(last_instance_leaves_once_another_returns),
-        TEST(last_instance_leaves_if_another_cluster_takes_over),
         TEST(established_failure_is_probed_at_the_interval),
         TEST(slow_instances_are_served),
         TEST(new_slow_instance_is_served_and_stays),
         TEST(varying_queue_does_not_flap),
         TEST(slow_instance_that_hangs_leaves),
         TEST(pause_changes_no_timing),
-        TEST(last_instance_with_a_tag_has_ten_seconds),
-        TEST(only_the_last_instance_with_a_tag_is_waited_for),
-        TEST(last_holder_of_a_check_tag_has_ten_seconds),
+        TEST(last_holder_of_a_check_tag_outlasts_timeouts),
         TEST(one_holder_of_a_check_tag_outlasts_a_pause),
         TEST(interval_follows_the_work),
         TEST(crash_of_a_costly_target_is_noticed_at_once),

@@ -312,7 +312,7 @@ static void an_outsider_cannot_hide_an_outage(struct trial *t)
     expect_same_time(t, "the page", time_to_page_beside_outsiders(t, HOSTS(5, 9)), usual_ms);
 }
 
-/* ── the outcomes, and those that the server does not meet yet ── */
+/* ── the outcomes ── */
 
 #define IN(layout)  (1U << (layout))
 #define AT_AGENT    (IN(STANDALONE_AGENT) | IN(CLUSTER_AGENT))
@@ -345,54 +345,22 @@ static const struct outcome {
     {NAMED(an_outsider_cannot_hide_an_outage), EVERYWHERE},
 };
 
-/* Exactly these must fail, so that the list can only shrink. */
-static const struct {
-    void (*test)(struct trial *t);
-    unsigned layouts;
-} unmet[] = {
-    {hosts_of_a_tag_leave_when_they_die, EVERYWHERE},
-    {a_dead_primary_leaves_and_pages, EVERYWHERE},
-    {a_service_on_most_hosts_pages_as_fast, EVERYWHERE},
-    {services_page_when_all_hosts_die, EVERYWHERE},
-    {a_stranger_does_not_inherit_a_name, EVERYWHERE},
-    {blocked_hosts_survive_a_rolling_restart, IN(CLUSTER_AGENT)},
-    {blocked_hosts_survive_rejected_probes, AT_SERVER},
-    {a_name_is_complete_after_that_cut, AT_AGENT},
-    {a_full_etcd_is_like_one_that_is_down, IN(CLUSTER_AGENT)},
-    {a_host_counts_once_without_etcd, IN(CLUSTER_SERVER)},
-    {names_do_not_depend_on_etcd, IN(CLUSTER_AGENT)},
-    {an_outsider_cannot_hide_an_outage, EVERYWHERE},
-};
-
-static bool is_listed_as_unmet(const struct outcome *o, enum layout layout)
-{
-    for (size_t k = 0; k < ARRAY_LEN(unmet); k++)
-        if (unmet[k].test == o->test && (unmet[k].layouts & IN(layout)) != 0)
-            return true;
-    return false;
-}
-
-/* Returns whether the result agrees with the list. */
 static bool run_outcome(const struct outcome *o, enum layout layout, uint64_t seed, bool is_verbose)
 {
     struct trial t;
     trial_init(&t, layout, seed);
     o->test(&t);
     bool is_met = t.failure[0] == '\0';
-    bool is_listed = is_listed_as_unmet(o, layout);
-    if (!is_met)
-        printf("%s: %s (%s): %s\n", is_listed ? "not met yet" : "FAIL", o->name, layout_name(layout), t.failure);
-    else if (is_listed)
-        printf("FAIL: %s (%s) is met now; remove it from `unmet`\n", o->name, layout_name(layout));
-    else
+    if (is_met)
         printf("ok: %s (%s)\n", o->name, layout_name(layout));
-    bool has_regressed = !is_met && !is_listed;
+    else
+        printf("FAIL: %s (%s): %s\n", o->name, layout_name(layout), t.failure);
     if (is_verbose) /* This shows how long a failure lasts. */
         world_run(t.world, AFTERMATH_MS);
-    if (is_verbose || has_regressed)
+    if (is_verbose || !is_met)
         printf("%s%s", buf_cstr(&t.earlier_timelines), buf_cstr(&t.world->timeline));
     trial_fini(&t);
-    return is_met != is_listed;
+    return is_met;
 }
 
 int main(int argc, char **argv)
@@ -411,6 +379,6 @@ int main(int argc, char **argv)
             n_failed += !run_outcome(o, layout, seed, wanted != NULL);
         }
     }
-    printf("%u of %u results differ from the list\n", n_failed, n_run);
+    printf("%u of %u outcomes are not met\n", n_failed, n_run);
     return n_run > 0 && n_failed == 0 ? EXIT_SUCCESS : EXIT_FAILURE;
 }

@@ -183,7 +183,7 @@ static void on_change(const struct effect *x, bool is_completion)
     expect(c->state == x->u.change.old_state);
     expect(x->u.change.is_removed == (x->u.change.new_state == STATE_NONE));
     c->exists = !x->u.change.is_removed;
-    m->may_protect |= instance_state_is_served(c->state) && !instance_state_is_served(x->u.change.new_state);
+    m->may_protect |= instance_state_is_healthy(c->state) && !instance_state_is_healthy(x->u.change.new_state);
     if (x->u.change.new_state == STATE_HELD && c->state != STATE_HELD) {
         c->held_since_ms = m->now_ms;
         c->hold_max_ms = c->hold_max_ms == 0 ? m->options.flap_hold_ms : MIN(2 * c->hold_max_ms, FLAP_HOLD_MAX_MS);
@@ -195,7 +195,7 @@ static void on_change(const struct effect *x, bool is_completion)
     c->state = x->u.change.new_state;
     if (c->state == STATE_STARTING || c->state == STATE_NONE)
         c->has_passed = false;
-    c->has_passed |= instance_state_is_served(c->state);
+    c->has_passed |= instance_state_is_healthy(c->state);
 }
 
 static void on_effects(bool is_completion)
@@ -233,7 +233,7 @@ static void check_protection(const struct service *s, uint64_t n_failed)
 {
     struct model_protection *w = &m->protections[strcmp(s->name, services[1]) == 0];
     const struct service_policy *p = &s->policy;
-    bool is_below_threshold = n_failed > 0 && s->n_served * 100ULL < (s->n_served + n_failed) * p->protect_threshold;
+    bool is_below_threshold = n_failed > 0 && s->n_healthy * 100ULL < (s->n_healthy + n_failed) * p->protect_threshold;
     expect(s->n_failed == n_failed && s->is_protected == w->is_active);
     expect(!w->is_active || is_below_threshold);
     if (w->is_below_threshold && !is_below_threshold)
@@ -263,7 +263,7 @@ static void check_instance(const struct instance *i, uint64_t counted[3])
     counted[2] += counts_as_failed(i);
     expect(i->service->revision >= i->revision && i->revision <= m->revision);
     counted[0]++;
-    counted[1] += instance_state_is_served(i->state);
+    counted[1] += instance_state_is_healthy(i->state);
 }
 
 static void check_invariants(void)
@@ -276,7 +276,7 @@ static void check_invariants(void)
         uint64_t counted[3] = {0};
         for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next)
             check_instance(CONTAINER_OF(at, struct instance, link), counted);
-        expect(s->n_registered == counted[0] && s->n_served == counted[1]);
+        expect(s->n_registered == counted[0] && s->n_healthy == counted[1]);
         check_protection(s, counted[2]);
         all[0] += counted[0];
         all[1] += counted[1];

@@ -94,6 +94,7 @@ static int save_instance(const struct store_op *op, void *arg)
                                           .id = op->spec->id,
                                           .spec = spec_ref(op->spec),
                                           .state = op->state,
+                                          .finding = op->finding,
                                           .drains = op->drains};
     return 0;
 }

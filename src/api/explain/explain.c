@@ -29,7 +29,8 @@ struct explanation {
     struct publish_lookup match;
     const struct service *service;              /* also set if only the tag or instance ID is unknown */
     unsigned n_registered, n_served, n_expired; /* instances of the name */
-    bool is_fallback;                           /* on_empty = all has added instances to the name. */
+    bool has_last_resorts;
+    bool is_fallback; /* on_empty = all has added instances to the name. */
 };
 
 /* One element of the member "instances". */
@@ -45,21 +46,6 @@ struct explain_row {
 
 /* ── instances ── */
 
-/* Returns true if an adaptive health check of the instance is failing, but may not remove it quickly, because too few
- * other instances would remain. */
-static bool is_kept_despite_failures(const struct instance *i)
-{
-    for (size_t k = 0; k < instance_n_checks(i); k++) {
-        const struct check_spec *spec = &i->checks->specs[k];
-        const struct check_state *c = &i->checks->states[k];
-        if (spec->has_tag || !check_is_adaptive(c, spec))
-            continue;
-        if (c->fall > 0 && instance_patience_ms(i, spec, c->kind) > 0)
-            return true;
-    }
-    return false;
-}
-
 /* Returns a text followed by its detail, which may be NULL. The result may point into `buffer`. */
 static const char *with_detail(const char *text, const char *detail, char buffer[TEXT_MAX])
 {
@@ -69,16 +55,29 @@ static const char *with_detail(const char *text, const char *detail, char buffer
     return buffer;
 }
 
+/* Gives the finding behind the instance's grade, and what this node knows of the evidence. May use `buffer`. */
+static const char *describe_finding(const struct explanation *x, const struct instance *i, char buffer[TEXT_MAX])
+{
+    char detail[CHECKS_REASON_MAX], age[DURATION_TEXT_MAX];
+    bool is_probed = spec_is_checked_by_server(i->spec, i->service->policy.check);
+    if (i->is_silent && i->owner == NULL && !is_probed && spec_has_keeper(i->spec))
+        snprintf(detail, sizeof(detail), "its client was last heard %s ago",
+                 duration_format_approx(x->rq->time->now_ms - i->checks->renewed_ms, age));
+    else
+        (void)checks_reason(i->checks, detail);
+    return with_detail(finding_rules[i->finding].text, detail[0] != '\0' ? detail : NULL, buffer);
+}
+
 /* Says what is known about the health of a passing, warning or critical instance, or returns "". The result may point
  * into `buffer`. */
 static const char *describe_health(const struct explanation *x, const struct instance *i, char buffer[TEXT_MAX])
 {
-    if (i->is_silent && instance_is_healthy(i))
-        return instance_silence_reason(i);
     if (spec_is_from_consul(i->spec) && !i->is_silent)
         return cstr_or_empty(spec_check_meta(i->spec, META_OUTPUT, 0));
-    if (is_kept_despite_failures(i))
-        return "a check is failing, but too few instances would remain; it leaves after 10 to 30 s of failures";
+    if (finding_is_notable(i->finding))
+        return describe_finding(x, i, buffer);
+    if (i->is_silent && instance_is_healthy(i))
+        return spec_is_from_consul(i->spec) ? SILENT_CONSUL_REASON : SILENT_CLIENT_REASON;
     if (instance_has_lost_address(i, i->spec))
         return LOST_ADDRESS_REASON;
     const char *limit = host_instances_limit(x->rq->host_instances, i);
@@ -152,7 +151,7 @@ static void write_row(struct explanation *x, const struct explain_row *row)
     bool is_served = row->rule != NULL && row->rule->is_in_name;
     const char *verdict = is_served ? "served" : "excluded";
     const char *colon = row->cause[0] != '\0' ? ": " : "";
-    snprintf(text, sizeof(text), "%s is %s, %s %s%s%.160s", subject, verdict, row->state, age, colon, row->cause);
+    snprintf(text, sizeof(text), "%s is %s, %s %s%s%.240s", subject, verdict, row->state, age, colon, row->cause);
     writer_open_map(x->w, NULL);
     writer_text(x->w, "id", row->id);
     writer_text(x->w, "state", row->state);
@@ -213,6 +212,8 @@ static unsigned count_instances(struct explanation *x)
         enum served_reason reason = publish_lookup_reason(x->rq->publisher, &x->match, i);
         if (served_rules[reason].is_served)
             x->n_served++;
+        if (reason == REASON_LAST_RESORT)
+            x->has_last_resorts = true;
         if (reason == REASON_ON_EMPTY)
             x->is_fallback = true;
     }
@@ -386,8 +387,8 @@ static void describe_match(struct explanation *x, const char *name)
     else if (x->is_fallback)
         add_sentence(x, "No instance of this name is healthy, so on_empty = all serves all of them.");
     else if (x->match.service != NULL)
-        add_sentence(x, "%u instance%s of %s%s%s, %u of them included in responses.", x->n_registered, plural, name,
-                     with, label, x->n_served);
+        add_sentence(x, "%u instance%s of %s%s%s, %u of them included in responses%s.", x->n_registered, plural, name,
+                     with, label, x->n_served, x->has_last_resorts ? " as a last resort" : "");
     else if (x->service != NULL)
         describe_unknown_label(x);
     else if (!access_allows(x->rq->client, RIGHT_READ, x->match.owner))

@@ -158,8 +158,10 @@ static void write_rare_fields(struct writer *w, const struct render_context *con
     const char *cause = alert_failure_reason(context->alerts, i);
     if (cause[0] != '\0')
         writer_text(w, "cause", cause);
-    if (instance_is_overdue(i))
+    if (instance_is_overdue(i) && !spec_is_checked_by_server(i->spec, i->service->policy.check))
         writer_text(w, "overdue", checks_reason(i->checks, reason));
+    if (i->is_silent && i->owner == NULL)
+        writer_number(w, "silent_ms", elapsed_ms(context, i->checks->renewed_ms));
     if (instance_has_lost_address(i, i->spec))
         writer_text(w, "address_lost", LOST_ADDRESS_REASON);
     if (i->spec->has_host)
@@ -185,6 +187,11 @@ static void write_membership(struct writer *w, const struct render_context *cont
     writer_text(w, "reason", served_rules[reason].name);
     if (reason != REASON_PASSING)
         writer_text(w, "reason_text", served_rules[reason].text);
+    writer_text(w, "grade", grade_name(instance_grade(i)));
+    if (finding_is_notable(i->finding)) {
+        writer_text(w, "finding", finding_rules[i->finding].name);
+        writer_text(w, "finding_text", finding_rules[i->finding].text);
+    }
     writer_number(w, "srv_weight", instance_srv_weight(i));
     writer_open_map(w, "records");
     for (size_t name = 0; name < listed_count(i->spec); name++) {

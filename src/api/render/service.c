@@ -12,9 +12,9 @@ static uint32_t count_unresolved(const struct service *s)
         return 0;
     uint32_t n_in_service = 0;
     for (enum instance_state state = STATE_STARTING; state <= STATE_LOST; state++)
-        if (instance_state_is_served(state))
+        if (instance_state_is_healthy(state))
             n_in_service += s->by_state[state];
-    return n_in_service - s->n_served;
+    return n_in_service - s->n_healthy;
 }
 
 void render_count_fields(struct writer *w, const struct service *s)

@@ -35,7 +35,7 @@ enum peer_kind {
     PEER_WATCH,      /* requests the events from the etcd revision `value` on */
     PEER_RANGE,      /* requests the keys from `id` on, at the etcd revision `value` (0 for the latest) */
     PEER_RELAYED,    /* the part `id` of the response to the request `serial`, at the offset `value` */
-    PEER_HEARD,      /* the sender has refused a renewal of the instance, because it lacks etcd */
+    PEER_HEARD,      /* the sender has received a renewal of the instance while etcd accepts no writes */
     PEER_KINDS
 };
 
@@ -47,7 +47,7 @@ struct proxy_request {
     const char *from;           /* the node that sends a health message */
     union {
         uint64_t serial;  /* identifies the confirmation that a probe or a verdict belongs to */
-        uint64_t is_fast; /* PEER_STATE: 1 for a fast failure */
+        uint64_t finding; /* PEER_STATE: an enum finding, or 0 if the status says all */
     };
     uint64_t value;            /* see enum peer_kind */
     enum failure_kind failure; /* the kind of a critical PEER_STATE */

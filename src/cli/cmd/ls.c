@@ -123,8 +123,11 @@ static void write_state(const struct reply *i, struct buf *out)
     if (remaining_ms > 0)
         buf_printf(out, " %s", duration_format(screen_whole_seconds_ms(remaining_ms), text));
     const char *reason = reply_field_text(i, "reason", state);
+    const char *grade = reply_field_text(i, "grade", "");
     if (strcmp(reason, served_rules[REASON_PROTECTED].name) == 0)
         buf_puts(out, ", served");
+    else if (strcmp(reason, grade) == 0)
+        buf_printf(out, ", served as %s", strcmp(grade, grade_name(GRADE_DOUBTFUL)) == 0 ? grade : "last resort");
     else if (strcmp(reason, state) != 0)
         buf_printf(out, ", %s", reason);
     if (reply_field(i, "incomplete") != NULL)
@@ -181,7 +184,8 @@ static bool has_tag(const struct reply *instance, const char *tag)
     return false;
 }
 
-/* Returns the status to show for a check; "starting" means that it has no result yet. A check with a tag is "tagged" or
+/* Returns the status to show for a check; "starting" means that it has no result yet, and "failing" that its latest
+ * probes have failed, but not enough of them. A check with a tag is "tagged" or
  * "untagged" instead, because failing is its normal state on a standby. */
 static const char *check_summary(const struct reply *instance, const struct reply *check)
 {
@@ -191,7 +195,20 @@ static const char *check_summary(const struct reply *instance, const struct repl
         return has_tag(instance, tag) ? "tagged" : "untagged";
     if (strcmp(status, "none") == 0)
         return "starting";
-    return status;
+    bool is_below_threshold = strcmp(status, "critical") != 0 && reply_field(check, "failure") != NULL;
+    return is_below_threshold ? "failing" : status;
+}
+
+/* Writes a check's output and, if it is the last word of a silent agent, its age. */
+static void write_output(const struct reply *instance, const struct reply *check, struct buf *out)
+{
+    char age[DURATION_TEXT_MAX];
+    int64_t silent_ms = reply_field_number(instance, "silent_ms", -1);
+    buf_puts(out, reply_field_text(check, "output", ""));
+    if (silent_ms < 0 || !ascii_has_prefix(reply_field_text(check, "check", ""), CHECK_DELEGATED))
+        return;
+    separate(out, " ");
+    buf_printf(out, "(reported %s ago)", duration_format_approx((uint64_t)silent_ms, age));
 }
 
 /* Adds one row to the table of check results. */
@@ -212,6 +229,7 @@ static void add_check_rows(struct screen_table *t, const struct reply *instance)
     const char *incomplete = reply_field_text(instance, "incomplete", "");
     const char *silent = reply_field_text(instance, "silent", "");
     const char *overdue = reply_field_text(instance, "overdue", "");
+    const char *finding = reply_field_text(instance, "finding_text", "");
     const char *address_lost = reply_field_text(instance, "address_lost", "");
     const struct reply *checks = reply_field_list(instance, "checks");
     bool is_from_consul = ascii_has_prefix(reply_field_text(instance, "source", ""), SOURCE_CONSUL);
@@ -219,18 +237,20 @@ static void add_check_rows(struct screen_table *t, const struct reply *instance)
         add_check_row(t, id, "unresolved", reply_field_text(instance, "address", "?"), unresolved);
     if (incomplete[0] != '\0')
         add_check_row(t, id, "incomplete", reply_field_text(instance, "address", "?"), incomplete);
-    if (overdue[0] != '\0')
+    if (finding[0] != '\0')
+        add_check_row(t, id, reply_field_text(instance, "grade", ""), "grade", finding);
+    if (silent[0] != '\0')
+        add_check_row(t, id, "silent", "lease", is_from_consul ? SILENT_CONSUL_REASON : SILENT_CLIENT_REASON);
+    else if (overdue[0] != '\0')
         add_check_row(t, id, "critical", "lease", overdue);
-    else if (silent[0] != '\0' && is_from_consul)
-        add_check_row(t, id, "silent", "lease", SILENT_CONSUL_REASON);
-    else if (silent[0] != '\0')
-        add_check_row(t, id, "silent", "lease", attribute_silent_reason(silent));
     if (address_lost[0] != '\0')
         add_check_row(t, id, "critical", "address", address_lost);
     for (size_t k = is_from_consul ? 1 : 0; k < checks->n; k++) { /* The first then only repeats the state. */
         const struct reply *check = &checks->items[k];
-        add_check_row(t, id, check_summary(instance, check), reply_field_text(check, "check", "?"),
-                      reply_field_text(check, "output", ""));
+        struct buf output = {0};
+        write_output(instance, check, &output);
+        add_check_row(t, id, check_summary(instance, check), reply_field_text(check, "check", "?"), buf_cstr(&output));
+        buf_fini(&output);
     }
 }
 

@@ -120,6 +120,12 @@ bool confirm_is_network_check(const struct shared_health_deps *deps, const struc
     return !is_node_specific(i, spec) && !cluster_store_is_bound(deps->store, i->service->name, i->spec->id);
 }
 
+/* A failure of a healthy instance's adaptive check only moves traffic, so it need not wait for the full timeout. */
+static uint32_t peer_timeout_ms(const struct instance *i, const struct check_spec *check)
+{
+    return check->is_adaptive && instance_is_healthy(i) ? CHECK_SHORT_TIMEOUT_MS : check->timeout_ms;
+}
+
 /* ── the owner ── */
 
 /* Returns the confirmation that is in progress for a check, or NULL. */
@@ -184,7 +190,7 @@ static void queue_confirmation(struct confirmer *c, struct instance *i, const st
     c->serial++;
     x->serial = c->serial;
     x->is_early = is_early;
-    x->timeout_ms = instance_retry_timeout_ms(i, &i->checks->specs[ev->u.probe.check]);
+    x->timeout_ms = peer_timeout_ms(i, &i->checks->specs[ev->u.probe.check]);
     /* A target that responds with a failure often recovers before the peers probe it, for example while it starts. So
      * does a host that has been down, but moving its instance does no harm. */
     bool has_timed_out = failure->kind == FAILURE_TIMEOUT;
@@ -281,8 +287,8 @@ static bool intercept(void *arg, const struct event *ev)
 
     const struct check_result result = instance_probe_result(i, ev);
     if (!is_deciding(c, i, ev->u.probe.check, &result)) {
-        bool decides_soon = spec->is_adaptive && result.patience_ms < CHECK_PATIENCE_MS;
-        if (x == NULL && decides_soon && has_node(c, node_is_witness)) /* Ask early, but let this result through. */
+        if (x == NULL && spec->is_adaptive &&
+            has_node(c, node_is_witness)) /* Ask early, but let this result through. */
             queue_confirmation(c, i, ev, check_fingerprint, true);
         return false;
     }
@@ -514,7 +520,7 @@ static bool start_probe(struct confirmer *c, const struct instance *i, const cha
     *p = purpose;
     p->spec = spec_ref(i->spec);
     p->share = share;
-    p->check->timeout_ms = instance_retry_timeout_ms(i, p->check);
+    p->check->timeout_ms = peer_timeout_ms(i, p->check);
     struct probe_job job = {.probe = CORE_PEER_PROBE | slot, .check_spec = p->check, .spec = p->spec, .instance = i};
     job.service = strcpy(p->service, i->service->name);
     job.id = p->spec->id;
@@ -549,14 +555,15 @@ static bool should_take_over(const struct confirmer *c, const struct peer_probe 
 }
 
 /* Passes on the result of a probe, takes over the instance if it was offered and is reachable, and frees the slot. */
-static void on_peer_probe_done(void *arg, uint64_t probe, enum check_status status)
+static void on_peer_probe_done(void *arg, uint64_t probe, const struct probe_result *result)
 {
     struct confirmer *c = arg;
+    enum check_status status = result->status;
     struct peer_probe *p = &c->probes[probe & ~CORE_PEER_PROBE];
     if (p->from != NULL)
         send_verdict(c, p->from, &p->request, status);
     else if (status != CHECK_NONE)
-        p->listener.on_result(p->listener.arg, p->listener.key, status != CHECK_CRITICAL);
+        p->listener.on_result(p->listener.arg, p->listener.key, result);
     if (should_take_over(c, p, status)) /* If out of memory, the owner's next failure repeats the request. */
         (void)!cluster_store_take_over(c->deps.store, p->service, p->spec->id);
     fair_finish(&c->peer_slots, p->share);

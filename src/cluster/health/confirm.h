@@ -9,7 +9,7 @@ struct confirmer;
 struct instance;
 
 struct port_listener {
-    void (*on_result)(void *arg, uint64_t key, bool is_open);
+    void (*on_result)(void *arg, uint64_t key, const struct probe_result *result);
     void *arg;
     uint64_t key;
 };

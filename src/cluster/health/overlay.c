@@ -1,6 +1,6 @@
-/* A periodic scan of the registry gives each instance the state that this node has the best evidence for. That comes
- * from the node's own probes (stand_in.h), from the owner, which reports the results that it cannot write, or
- * from the silence of the client (silent_clients.h).
+/* A periodic scan of the registry gives each instance the verdict that this node has the best evidence for. That is the
+ * owner's, which reports the verdicts that it cannot write, or else the grade of this node's own evidence: its probes
+ * (stand_in.h) and the silence of the client (silent_clients.h). The names then choose as always.
  *
  * A report is void once the replica has a newer write of its instance. Reports are repeated every REFRESH_MS, which
  * also repairs allocation failures. No scan runs while etcd and all nodes are healthy. */
@@ -21,28 +21,20 @@
 #define SCAN_MS           250
 #define OVERDUE_MARGIN_MS 4000 /* An owner restarts RENEW_TIMEOUT when etcd is back, which it may notice late. */
 #define REFRESH_MS        2000
-#define CURRENT_MS        5000  /* A report outranks this node's probes for this long, so one repetition may be lost. */
-#define PAUSE_MS          500   /* A shorter pause, such as a resync at startup, starts no probes. */
-#define SILENCE_MS        27000 /* As long as timeouts must last if the service cannot spare the instance. */
-#define SLICE             2000  /* Instances scanned per event loop iteration. */
-#define UNANSWERED_MAX    4096  /* The scan waits at this many messages, to leave room for proxied renewals. */
+#define CURRENT_MS        5000 /* A report outranks this node's probes for this long, so one repetition may be lost. */
+#define PAUSE_MS          500  /* A shorter pause, such as a resync at startup, starts no probes. */
+#define SLICE             2000 /* Instances scanned per event loop iteration. */
+#define UNANSWERED_MAX    4096 /* The scan waits at this many messages, to leave room for proxied renewals. */
 
-/* What is known about the health of an instance, apart from etcd. */
-struct finding {
-    enum check_status status; /* CHECK_NONE if nothing is. The other members describe CHECK_CRITICAL. */
-    enum failure_kind kind;
-    bool is_fast;       /* It applies only if instance_may_fail_fast allows `kind`. */
-    bool is_doubtful;   /* This node has never reached the instance, so a firewall may be the cause. */
-    const char *reason; /* A static text, or NULL if the checks tell. */
-};
+#define NO_VERDICT plain_verdict(STATE_NONE)
 
-/* The latest finding of an instance's owner, which may be this node. */
+/* The latest verdict of an instance's owner, which may be this node. */
 struct report {
     struct map_node by_path;
     uint64_t revision; /* Of the instance in the owner's replica. */
     uint64_t received_ms;
     bool is_from_snapshot; /* No owner has sent it, so it never outranks this node's probes. */
-    struct finding finding;
+    struct verdict verdict;
     char path[];
 };
 
@@ -63,8 +55,6 @@ struct overlay {
     bool is_scanning;
     bool is_refresh;
     bool is_isolated;         /* No peer replies to this node, or none did until recently. */
-    bool has_survivor;        /* The cursor's service has a healthy instance. */
-    bool has_reached_service; /* This node has reached an instance of the cursor's service over the network. */
     bool has_effects_to_undo; /* A later scan must undo an overlaid state or the checks of a stand-in. */
 };
 
@@ -76,6 +66,7 @@ struct overlay *overlay_new(const struct shared_health_deps *deps)
     o->deps = *deps;
     o->ctx = deps->ctx;
     o->registry = core_deps(deps->core)->registry;
+    registry_set_nodes(o->registry, liveness_node_list(deps->membership));
     stand_ins_init(&o->stand_ins, &o->deps);
     if (map_init(&o->reports) != 0 || silent_clients_init(&o->clients, &o->deps) != 0) {
         overlay_free(o);
@@ -109,50 +100,51 @@ static uint64_t settling_ms(const struct overlay *o)
     return o->ctx->options.session_ms + 2 * REFRESH_MS;
 }
 
-/* Returns the state that the check result `status` would give the instance, starting from its state in etcd. That
- * stored state remains for CHECK_NONE, for an instance that is draining or whose lease has expired, and for a failure
- * of an instance that is not served anyway. */
-static enum instance_state state_with(const struct instance *i, enum check_status status)
+/* Returns what the instance would show if this node knew `v`, starting from its verdict in etcd. That remains for
+ * NO_VERDICT, for an instance that is draining or whose lease has expired, and for a failure of one that is down
+ * anyway. */
+static struct verdict verdict_with(const struct instance *i, struct verdict v)
 {
-    enum instance_state stored = instance_stored_state(i);
-    bool follows_checks = stored <= STATE_CRITICAL || stored == STATE_HELD;
-    if (status == CHECK_NONE || !follows_checks)
+    const struct verdict stored = instance_stored_verdict(i);
+    bool follows_checks = stored.state <= STATE_CRITICAL || stored.state == STATE_HELD;
+    if (v.state <= STATE_STARTING || !follows_checks)
         return stored;
-    if (status == CHECK_PASSING)
-        return STATE_PASSING;
-    if (status != CHECK_CRITICAL)
-        return STATE_WARNING;
-    if (instance_state_is_served(stored))
-        return STATE_CRITICAL;
-    return stored;
+    bool is_down = v.finding == FINDING_FAILED || instance_own_verdict(i).finding == FINDING_FAILED;
+    bool stays_down = stored.finding == FINDING_FAILED && v.state == STATE_CRITICAL && is_down;
+    return stays_down ? stored : v;
 }
 
-/* Returns what this node has found itself: that it has lost the instance's address, which is as certain as a refused
- * connection, or else the result of the checks that it runs. */
-static struct finding local_finding(const struct overlay *o, struct instance *i)
+/* Returns whether the host of a host-bound instance ignores pings, which take the place of its probes. Without a peer
+ * that agrees, that starts to count only during an outage, and as late as the timeouts of an isolated node do. */
+static bool has_silent_host(const struct overlay *o, const struct instance *i)
+{
+    const struct node *owner = owner_of(o, i);
+    bool is_long_silent = owner->owner.unreachable_ms >= GRADE_PATIENCE_MS;
+    if (i->state == STATE_CRITICAL) /* The pings end when the node is down, shortly before that is stored. */
+        is_long_silent = is_long_silent || owner->owner.is_down;
+    else
+        is_long_silent = is_long_silent && o->ctx->now_ms < o->settled_ms;
+    bool is_silent = owner->heartbeat.is_silent || is_long_silent;
+    return is_silent && cluster_store_is_bound(o->deps.store, i->service->name, i->spec->id);
+}
+
+/* Grades what this node knows itself. */
+static struct verdict local_verdict(const struct overlay *o, const struct instance *i)
 {
     if (instance_has_lost_address(i, i->spec))
-        return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_REFUSED};
-    uint64_t now_ms = o->deps.time->now_ms;
-    enum instance_state state = instance_checked_state(i, now_ms);
-    if (state == STATE_STARTING)
-        return (struct finding){.status = CHECK_NONE};
-    if (state == STATE_PASSING)
-        return (struct finding){.status = CHECK_PASSING};
-    if (state == STATE_WARNING)
-        return (struct finding){.status = CHECK_WARNING};
-    struct finding f = {.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT};
-    enum failure_kind fast_kind;
-    f.is_fast = instance_has_failed_fast(i, now_ms, &fast_kind);
-    for (uint16_t k = 0; k < instance_n_checks(i); k++) {
-        const struct check_state *c = &i->checks->states[k];
-        bool has_reached_target = c->kind == FAILURE_ERROR || c->kind == FAILURE_REFUSED;
-        if (c->status != CHECK_CRITICAL || !has_reached_target || i->checks->specs[k].has_tag)
-            continue;
-        f.kind = c->kind;
-        f.is_doubtful = i->owner != NULL && !c->has_succeeded && !i->checks->specs[k].is_delegated;
-    }
-    return f;
+        return plain_verdict(STATE_CRITICAL);
+    struct evidence ev = instance_evidence(i, o->deps.time->now_ms);
+    silent_clients_add_evidence(&o->clients, i, &ev);
+    if (has_silent_host(o, i))
+        ev.probed = (struct observation){SIGN_NO_REPLY, (uint32_t)owner_of(o, i)->owner.unreachable_ms};
+    if (o->is_isolated)
+        ev.sighted_ms = 0;
+    return evidence_verdict(&ev);
+}
+
+static bool has_local_evidence(const struct overlay *o, const struct instance *i)
+{
+    return instance_n_checks(i) > 0 || instance_has_lost_address(i, i->spec) || silent_clients_know(&o->clients, i);
 }
 
 /* ── the owners' reports ── */
@@ -185,6 +177,38 @@ static const struct report *find_report(const struct overlay *o, const struct in
     return r;
 }
 
+/* Builds a PEER_STATE. An older node reads any finding as a failure that applies only if the service can spare the
+ * instance, and a timeout as one that must not empty the service. */
+static struct proxy_request describe_verdict(const struct instance *i, struct verdict v)
+{
+    struct proxy_request q = {.kind = PEER_STATE, .service = i->service->name, .id = i->spec->id, .value = i->revision};
+    q.status = v.state == STATE_WARNING ? CHECK_WARNING : CHECK_PASSING;
+    if (finding_is_notable(v.finding))
+        q.finding = v.finding;
+    if (v.finding < FINDING_FAILING)
+        return q;
+    q.status = CHECK_CRITICAL;
+    q.failure = finding_rules[v.finding].grade == GRADE_DOWN ? FAILURE_ERROR : FAILURE_TIMEOUT;
+    if (v.finding == FINDING_REFUSED)
+        q.failure = FAILURE_REFUSED;
+    return q;
+}
+
+/* The inverse of describe_verdict. In place of a finding, an older node sends 1 for a failure that has just begun. */
+static struct verdict read_verdict(const struct proxy_request *q)
+{
+    enum finding finding = q->finding < N_FINDINGS ? (enum finding)q->finding : FINDING_NONE;
+    if (q->status == CHECK_NONE)
+        return NO_VERDICT;
+    if (q->status != CHECK_CRITICAL)
+        return verdict_of(q->status == CHECK_WARNING ? STATE_WARNING : STATE_PASSING, finding);
+    if (q->finding == 1)
+        finding = q->failure == FAILURE_REFUSED ? FINDING_REFUSED : FINDING_FAILING;
+    else if (q->finding == 0 && q->failure == FAILURE_TIMEOUT)
+        finding = FINDING_NO_REPLY;
+    return verdict_of(STATE_CRITICAL, finding);
+}
+
 /* Stores the report in a PEER_STATE, and schedules a wakeup for the scan that applies it. Does nothing if out of
  * memory, or if the stored report is for a newer write of the instance. */
 static void record_report(struct overlay *o, const struct proxy_request *q, bool is_from_snapshot)
@@ -202,7 +226,7 @@ static void record_report(struct overlay *o, const struct proxy_request *q, bool
     if (cluster_revision_is_newer(r->revision, q->value))
         return;
     r->revision = q->value;
-    r->finding = (struct finding){.status = q->status, .kind = q->failure, .is_fast = q->is_fast != 0};
+    r->verdict = read_verdict(q);
     r->received_ms = o->ctx->now_ms;
     r->is_from_snapshot = is_from_snapshot;
     context_schedule_in(o->ctx, SCAN_MS);
@@ -228,7 +252,7 @@ bool overlay_keep_failure(struct overlay *o, const struct store_record *r, bool 
     if (!is_critical)
         return false;
     struct proxy_request q = {.service = r->service, .id = r->id, .value = r->revision, .status = CHECK_CRITICAL};
-    q.failure = FAILURE_TIMEOUT;
+    q.finding = i != NULL ? instance_known_failure(i).finding : FINDING_FAILING;
     record_report(o, &q, true);
     return true;
 }
@@ -249,25 +273,19 @@ static void expire_reports(struct overlay *o)
  * every refresh, until the report ends. */
 static void announce(struct overlay *o, struct instance *i)
 {
-    const struct finding f = local_finding(o, i);
-    if (f.status == CHECK_NONE)
+    const struct verdict v = local_verdict(o, i);
+    if (v.state == STATE_STARTING)
         return;
     const struct report *previous = find_report(o, i);
-    bool differs_from_etcd = state_with(i, f.status) != instance_stored_state(i);
-    bool is_in_effect = state_with(i, f.status) == i->state;
+    bool differs_from_etcd = !verdict_equal(verdict_with(i, v), instance_stored_verdict(i));
+    bool is_in_effect = verdict_equal(verdict_with(i, v), instance_own_verdict(i));
     bool can_await_write = cluster_store_can_write(o->deps.store) && !is_in_effect;
     if (previous == NULL && (!differs_from_etcd || can_await_write))
         return;
     if (previous != NULL && cluster_revision_is_newer(previous->revision, i->revision))
         return; /* This node has missed a takeover. */
-    const struct proxy_request q = {.kind = PEER_STATE,
-                                    .service = i->service->name,
-                                    .id = i->spec->id,
-                                    .value = i->revision,
-                                    .status = (uint8_t)f.status,
-                                    .failure = f.kind,
-                                    .is_fast = f.is_fast};
-    bool has_changed = previous == NULL || previous->finding.status != f.status;
+    const struct proxy_request q = describe_verdict(i, v);
+    bool has_changed = previous == NULL || !verdict_equal(previous->verdict, v);
     if (has_changed || differs_from_etcd)
         record_report(o, &q, false);
     if (!has_changed && !o->is_refresh)
@@ -277,130 +295,33 @@ static void announce(struct overlay *o, struct instance *i)
             message_send(o->deps.membership, n, q);
 }
 
-/* ── applying findings ── */
+/* ── applying verdicts ── */
 
-/* Returns a timeout for a host-bound instance whose host ignores pings, which take the place of its probes. Without a
- * peer that agrees, that starts to count only during an outage, and as late as the timeouts of an isolated node do. */
-static struct finding host_finding(const struct overlay *o, const struct instance *i)
+/* Returns the best verdict: that on a lost address or a silent host, the report of an owner that still repeats it, the
+ * grade of this node's own evidence, or an older report. */
+static struct verdict best_verdict(const struct overlay *o, const struct instance *i)
 {
-    const struct node *owner = owner_of(o, i);
-    bool is_long_silent = owner->owner.unreachable_ms >= SILENCE_MS;
-    if (i->state == STATE_CRITICAL) /* The pings end when the node is down, shortly before that is stored. */
-        is_long_silent = is_long_silent || owner->owner.is_down;
-    else
-        is_long_silent = is_long_silent && o->ctx->now_ms < o->settled_ms;
-    bool is_silent = owner->heartbeat.is_silent || is_long_silent;
-    if (!is_silent || !cluster_store_is_bound(o->deps.store, i->service->name, i->spec->id))
-        return (struct finding){.status = CHECK_NONE};
-    return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .is_fast = !is_long_silent};
-}
-
-/* Returns the best evidence of the checks' results: the loss of its address, the silence of its host, the report of
- * an owner that still repeats it, this node's own probes, or an older report. */
-static struct finding checked_finding(const struct overlay *o, struct instance *i)
-{
-    if (instance_has_lost_address(i, i->spec))
-        return local_finding(o, i);
+    if (instance_has_lost_address(i, i->spec) || has_silent_host(o, i))
+        return local_verdict(o, i);
     const struct report *r = find_report(o, i);
-    struct finding reported = {.status = CHECK_NONE};
-    if (r != NULL)
-        reported = r->finding;
-    const struct finding of_host = host_finding(o, i);
-    bool is_known_to_fail = reported.status == CHECK_CRITICAL && !reported.is_fast;
-    if (of_host.status != CHECK_NONE && !is_known_to_fail)
-        return of_host;
-    bool stands_in = i->owner != NULL && instance_n_checks(i) > 0;
     bool is_recent = r != NULL && !r->is_from_snapshot && o->ctx->now_ms < r->received_ms + CURRENT_MS;
     bool is_repeated = is_recent && !owner_of(o, i)->heartbeat.has_failed;
-    if (stands_in && !is_repeated)
-        return local_finding(o, i);
-    return reported;
+    if (i->owner != NULL && !is_repeated && has_local_evidence(o, i))
+        return local_verdict(o, i);
+    return r != NULL ? r->verdict : NO_VERDICT;
 }
 
-/* Returns the best evidence of the instance's health. A silent client counts like an overdue renewal, and a lost one
- * like an expired lease. */
-static struct finding best_finding(const struct overlay *o, struct instance *i)
-{
-    static const char silent[] = "its client has stopped renewing";
-    const struct finding f = checked_finding(o, i);
-    enum client_activity client = silent_clients_verdict(&o->clients, i, f.status == CHECK_CRITICAL);
-    if (client == CLIENT_LOST)
-        return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_ERROR, .reason = silent};
-    if (client == CLIENT_SILENT && f.status != CHECK_CRITICAL)
-        return (struct finding){.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .is_fast = true, .reason = silent};
-    bool has_only_renewals = !spec_is_bound(i->spec) && !spec_has_health_check(i->spec, NULL);
-    if (client == CLIENT_HEARD && has_only_renewals)
-        return (struct finding){.status = CHECK_PASSING};
-    return f;
-}
-
-/* Returns true if the service still has an instance to serve once all findings are applied. A fast failure (an adaptive
- * check's early verdict) is ignored, because it applies only while other instances remain. */
-static bool has_survivor(const struct overlay *o, const struct service *s)
-{
-    LIST_FOR_EACH (struct instance, i, &s->ordered, link) {
-        const struct finding f = best_finding(o, i);
-        enum instance_state state = instance_stored_state(i);
-        if (!f.is_fast)
-            state = state_with(i, f.status);
-        if (!i->is_unresolved && !i->is_host_drained && instance_state_is_served(state))
-            return true;
-    }
-    return false;
-}
-
-/* Returns true if a network check of any instance has succeeded on this node, so no firewall rejects the service. */
-static bool has_reached_service(const struct overlay *o, const struct service *s)
-{
-    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
-        for (uint16_t k = 0; k < instance_n_checks(i); k++)
-            if (i->checks->states[k].has_succeeded && confirm_is_network_check(&o->deps, i, &i->checks->specs[k]))
-                return true;
-    return false;
-}
-
-/* Returns true if the failure may leave the service without an instance. One that this node's own network can cause may
- * not, unless another cluster takes over. An isolated node could not reach that cluster either. */
-static bool may_empty_service(const struct overlay *o, const struct service *s, const struct finding *f)
-{
-    bool has_other_cluster = s->policy.failover[0] != 0;
-    if (f->kind == FAILURE_TIMEOUT)
-        return has_other_cluster && !o->is_isolated;
-    return has_other_cluster || !f->is_doubtful || o->has_reached_service;
-}
-
-/* Returns the state that the instance should have on this node. Each node decides for itself whether the service can
- * spare an instance, because the owners do not know of each other's failures. If failures that may not empty the
- * service would do so, all of them are ignored, so that the last instance to fail does not get all the traffic. */
-static enum instance_state decide_state(const struct overlay *o, struct instance *i, struct finding f)
-{
-    if (f.status != CHECK_CRITICAL)
-        return state_with(i, f.status);
-    if (f.is_fast && !instance_may_fail_fast(i, f.kind))
-        return i->state;
-    /* n_served includes this instance if it is healthy. */
-    bool is_no_other_served = i->service->n_served == (uint32_t)instance_is_healthy(i);
-    bool empties_service = is_no_other_served || !o->has_survivor;
-    if (empties_service && !may_empty_service(o, i->service, &f))
-        return instance_stored_state(i);
-    return state_with(i, CHECK_CRITICAL);
-}
-
-/* Gives the instance the state from decide_state on this node only. Does nothing if its host is drained. */
-static void apply_finding(struct overlay *o, struct instance *i)
+/* Gives the instance the best verdict on this node only. Does nothing if its host is drained. */
+static void apply_verdict(struct overlay *o, const struct instance *i)
 {
     if (i->is_host_drained)
         return;
-    const struct finding f = best_finding(o, i);
-    enum instance_state state = decide_state(o, i, f);
-    if (state != i->state) {
-        struct event ev = {.type = EVENT_OVERLAY, .service = i->service->name, .id = i->spec->id};
-        ev.u.overlay.state = state;
-        ev.u.overlay.reason = f.reason;
+    struct event ev = {.type = EVENT_OVERLAY, .service = i->service->name, .id = i->spec->id};
+    ev.u.overlay = verdict_with(i, best_verdict(o, i));
+    if (!verdict_equal(ev.u.overlay, instance_own_verdict(i)))
         core_event(o->deps.core, &ev, o->deps.time);
-    }
     if (i->overlaid != STATE_NONE)
-        o->has_effects_to_undo = true; /* A later scan must restore the stored state. */
+        o->has_effects_to_undo = true; /* A later scan must restore the stored verdict. */
 }
 
 /* ── the scan ── */
@@ -480,11 +401,10 @@ static void visit(struct overlay *o, struct instance *i)
         if (instance_n_checks(i) > 0)
             o->has_effects_to_undo = true; /* A later scan must stop the checks. */
     }
-    bool has_finding = instance_n_checks(i) > 0 || instance_has_lost_address(i, i->spec);
-    if (has_finding && is_judged_here(o, i))
-        announce(o, i);
     silent_clients_update(&o->clients, i);
-    apply_finding(o, i);
+    if (has_local_evidence(o, i) && is_judged_here(o, i))
+        announce(o, i);
+    apply_verdict(o, i);
 }
 
 /* Visits the next instance, moves to the next service, or ends the scan and schedules the next one. */
@@ -497,12 +417,8 @@ static void scan_step(struct overlay *o, struct confirmer *confirmer)
             silent_clients_probe(&o->clients, confirmer, i);
         return;
     }
-    const struct service *s = registry_walk_service(&o->cursor);
-    if (s != NULL) {
-        o->has_survivor = has_survivor(o, s);
-        o->has_reached_service = has_reached_service(o, s);
+    if (registry_walk_service(&o->cursor) != NULL)
         return;
-    }
     registry_walk_end(&o->cursor);
     o->is_scanning = false;
     o->scan_ms = context_schedule_in(o->ctx, SCAN_MS);

@@ -1,23 +1,29 @@
 #include "cluster/health/silent_clients.h"
 
 #include <stdlib.h>
-#include <string.h>
 
 #include "base/hash.h"
+#include "base/minmax.h"
 #include "cluster/health/confirm.h"
 #include "cluster/membership/messages.h"
 #include "cluster/store/record.h"
 #include "control/core/core.h"
 #include "model/registry/lease/overdue.h"
 
-#define CLOSED_PROBES 2 /* A port counts as closed after this many failures in a row. */
+#define CLOSED_PROBES 2  /* A port that has been open counts as closed after this many failures in a row. */
+#define PROBE_PERCENT 60 /* Of RENEW_TIMEOUT. After that time without a renewal, a client is not heard. */
 
 /* What is known of the client of one instance. Instances with the same key share it. */
 struct client_record {
     struct map_node by_key;
-    uint64_t since_ms;   /* When any node last refused a renewal, or else when this node began to listen. */
-    bool was_heard;      /* It is the former. */
-    unsigned n_failures; /* Of the latest probes of the port since then. */
+    uint64_t revision; /* Of the instance while this node listened. */
+    uint64_t since_ms; /* When any node last received a renewal, or else when this node began to listen. */
+    bool was_heard;    /* It is the former. */
+    /* The remaining members describe the probes of the port since then. */
+    enum sign port;
+    unsigned n_failures;
+    uint64_t open_ms;    /* The latest success, or 0. */
+    uint64_t replied_ms; /* The first reply, or 0. */
 };
 
 int silent_clients_init(struct silent_clients *s, const struct shared_health_deps *deps)
@@ -40,27 +46,34 @@ void silent_clients_fini(struct silent_clients *s)
     map_fini(&s->clients);
 }
 
-void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64_t settling_ms)
+static unsigned count_failed_nodes(const struct membership *m)
 {
-    bool has_working_peer = cluster_store_progress(s->deps->store).relay != NULL; /* The clients renew there. */
-    bool may_send_heard = nodes_may_use(liveness_node_list(s->deps->membership), FEATURE_PEER_HEARD);
-    bool was_listening = s->is_listening;
-    s->is_listening = lacks_etcd && !has_working_peer && may_send_heard;
-    if (!s->is_listening)
-        return;
-    if (!was_listening)
-        forget_clients(s);
-    s->until_ms = s->deps->time->now_ms;
-    s->settled_ms = s->until_ms + settling_ms;
-    s->are_most_heard = s->heard.n > 0 && s->heard.n >= s->quiet.n;
-    memset(&s->heard, 0, sizeof(s->heard));
-    memset(&s->quiet, 0, sizeof(s->quiet));
+    unsigned n_failed = 0;
+    LIST_FOR_EACH (const struct node, n, membership_nodes(m), link)
+        n_failed += node_has_session(n) && n->heartbeat.has_failed;
+    return n_failed;
 }
 
-/* Returns the silence that makes the instance overdue, or 0 for none. It allows for attempts at dead nodes. */
-static uint64_t limit_ms(const struct instance *i)
+void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64_t settling_ms)
 {
-    return (uint64_t)renew_timeout_ms(i->spec) * 3 / 2;
+    const struct node_list *nodes = liveness_node_list(s->deps->membership);
+    bool has_working_peer = cluster_store_progress(s->deps->store).relay != NULL; /* The clients renew there. */
+    bool is_down = lacks_etcd && !has_working_peer && nodes_may_use(nodes, FEATURE_PEER_HEARD);
+    bool is_full = s->deps->ctx->full_ms != 0 && nodes_may_use(nodes, FEATURE_GRADES);
+    bool was_listening = s->is_listening;
+    s->is_listening = is_down || is_full;
+    if (!s->is_listening)
+        return;
+    s->until_ms = s->deps->time->now_ms;
+    if (!was_listening)
+        forget_clients(s);
+    else if (s->hearing.has_several_hosts && !s->hearing.hears_any)
+        s->blind_ms = s->until_ms;
+    s->hearing = (struct hearing){.first_host = 0};
+    s->has_etcd = !lacks_etcd;
+    s->is_deaf = is_full && !node_has_session(node_of_owner(s->deps->membership, NULL));
+    s->has_failed_nodes = count_failed_nodes(s->deps->membership) > 1;
+    s->settled_ms = s->until_ms + settling_ms;
 }
 
 static bool is_checked(const struct instance *i)
@@ -68,18 +81,13 @@ static bool is_checked(const struct instance *i)
     return spec_is_checked_by_server(i->spec, i->service->policy.check);
 }
 
-static uint64_t holder_hash(const struct silent_clients *s, const struct instance *i)
-{
-    const char *holder = attribute_text(i->spec, ATTRIBUTE_HOLDER);
-    return context_hash(s->deps->ctx, holder != NULL ? holder : i->spec->id);
-}
-
-/* The key includes the holder, so that a client that registers after the outage inherits no verdict. */
+/* The key includes the holder, so that a client that registers after the outage inherits no evidence. */
 static uint64_t key_of(const struct silent_clients *s, const struct instance *i)
 {
     char path[RECORD_PATH_MAX];
+    const char *holder = attribute_text(i->spec, ATTRIBUTE_HOLDER);
     (void)record_path(i->service->name, i->spec->id, path);
-    return hash_text(path, holder_hash(s, i));
+    return hash_text(path, context_hash(s->deps->ctx, holder != NULL ? holder : ""));
 }
 
 static struct client_record *find_client(const struct silent_clients *s, uint64_t key)
@@ -87,18 +95,25 @@ static struct client_record *find_client(const struct silent_clients *s, uint64_
     return map_entry(map_first(&s->clients, key), offsetof(struct client_record, by_key));
 }
 
-/* Returns the instance's client, which is created if necessary, or NULL if out of memory. */
-static struct client_record *get_client(struct silent_clients *s, const struct instance *i)
+/* Returns the record of the instance's client, or NULL if there is none or it has become void: by time, or by a write
+ * of the instance after the outage. */
+static struct client_record *find_current(const struct silent_clients *s, const struct instance *i)
 {
-    uint64_t key = key_of(s, i);
-    struct client_record *c = find_client(s, key);
-    if (c != NULL)
-        return c;
-    c = calloc(1, sizeof(*c));
+    if (s->clients.len == 0 || s->deps->time->now_ms >= s->settled_ms || renew_timeout_ms(i->spec) == 0)
+        return NULL;
+    struct client_record *c = find_client(s, key_of(s, i));
+    return c != NULL && (s->is_listening || c->revision == i->revision) ? c : NULL;
+}
+
+/* Returns NULL if out of memory. */
+static struct client_record *add_client(struct silent_clients *s, const struct instance *i)
+{
+    struct client_record *c = calloc(1, sizeof(*c));
     if (c == NULL)
         return NULL;
     c->since_ms = s->until_ms;
-    map_insert(&s->clients, &c->by_key, key);
+    c->port = SIGN_PENDING;
+    map_insert(&s->clients, &c->by_key, key_of(s, i));
     return c;
 }
 
@@ -107,98 +122,135 @@ static uint64_t silence_ms(const struct silent_clients *s, const struct client_r
     return s->until_ms - c->since_ms;
 }
 
+static bool is_quiet(const struct silent_clients *s, const struct client_record *c, const struct instance *i)
+{
+    return silence_ms(s, c) >= (uint64_t)renew_timeout_ms(i->spec) * PROBE_PERCENT / 100;
+}
+
 void silent_clients_receive(struct silent_clients *s, const struct instance *i)
 {
-    struct client_record *c = s->is_listening ? get_client(s, i) : NULL;
+    struct client_record *c = find_current(s, i);
     if (c == NULL)
         return;
     c->since_ms = s->until_ms;
     c->was_heard = true;
+    c->port = SIGN_PENDING;
     c->n_failures = 0;
+    c->open_ms = c->replied_ms = 0;
 }
 
-static void add_client(const struct silent_clients *s, struct client_set *set, const struct instance *i)
+static void count_client(struct silent_clients *s, const struct instance *i, bool is_heard)
 {
-    uint64_t bit = holder_hash(s, i) % CLIENT_SET_BITS;
-    uint8_t mask = (uint8_t)(1U << (bit % 8));
-    if ((set->bits[bit / 8] & mask) == 0)
-        set->n++;
-    set->bits[bit / 8] |= mask;
-}
-
-/* Ends the verdict on a silent client once etcd has it. The client may return before the next scan. */
-static void forget_if_stored(struct silent_clients *s, const struct instance *i)
-{
-    if (s->clients.len == 0 || instance_state_is_served(instance_stored_state(i)))
+    if (!spec_has_keeper(i->spec) || !keeper_host_is_remote(spec_keeper_host(i->spec)))
         return;
-    struct client_record *c = find_client(s, key_of(s, i));
-    if (c != NULL && silence_ms(s, c) >= limit_ms(i)) {
-        map_remove(&s->clients, &c->by_key);
-        free(c);
-    }
+    uint64_t host = context_hash(s->deps->ctx, spec_keeper_host(i->spec));
+    if (s->hearing.first_host == 0)
+        s->hearing.first_host = host;
+    s->hearing.has_several_hosts |= host != s->hearing.first_host;
+    s->hearing.hears_any |= is_heard;
 }
 
 void silent_clients_update(struct silent_clients *s, struct instance *i)
 {
-    bool was_refused = instance_take_refused_renewal(i);
-    if (!s->is_listening)
-        forget_if_stored(s, i);
-    if (!s->is_listening || limit_ms(i) == 0)
-        return;
-    if (was_refused) {
+    bool was_heard = instance_take_heard(i);
+    struct client_record *c = find_current(s, i);
+    if (c != NULL && was_heard) { /* Before the record existed, the flag may have been set at any time. */
         const struct proxy_request q = {.kind = PEER_HEARD, .service = i->service->name, .id = i->spec->id};
         silent_clients_receive(s, i);
         LIST_FOR_EACH (const struct node, n, membership_nodes(s->deps->membership), link)
             if (node_has_session(n))
                 message_send(s->deps->membership, n, q);
     }
-    /* Of clients that fall silent together, all count as quiet before the first one reaches its limit. */
-    const struct client_record *c = get_client(s, i);
-    bool is_heard = c != NULL && c->was_heard && silence_ms(s, c) <= limit_ms(i) / 2;
-    add_client(s, is_heard ? &s->heard : &s->quiet, i);
+    if (!s->is_listening || renew_timeout_ms(i->spec) == 0)
+        return;
+    if (c == NULL)
+        c = add_client(s, i);
+    if (c == NULL)
+        return;
+    c->revision = i->revision;
+    if (i->drains == 0 && !i->is_host_drained)
+        count_client(s, i, !is_quiet(s, c, i) && (c->was_heard || !i->is_silent));
 }
 
-/* Returns the instance's client, or NULL if it has no verdict any more. */
+static const struct node *owner_of(const struct silent_clients *s, const struct instance *i)
+{
+    return node_of_owner(s->deps->membership, i->owner);
+}
+
+static bool has_live_owner(const struct silent_clients *s, const struct instance *i)
+{
+    const struct node *owner = owner_of(s, i);
+    return node_has_session(owner) && !node_is_self(owner) && !owner->heartbeat.has_failed;
+}
+
+/* While etcd is only full, a live owner judges its clients, and may not know yet that it should tell its peers. */
 static const struct client_record *find_judged_client(const struct silent_clients *s, const struct instance *i)
 {
-    if (s->clients.len == 0 || limit_ms(i) == 0)
-        return NULL;
-    if (s->deps->time->now_ms >= s->settled_ms + i->spec->lease_ms)
-        return NULL;
-    return find_client(s, key_of(s, i));
+    bool is_left_to_owner = s->has_etcd && !s->is_deaf && has_live_owner(s, i);
+    return is_left_to_owner ? NULL : find_current(s, i);
 }
 
-static void on_port_result(void *arg, uint64_t key, bool is_open)
+bool silent_clients_know(const struct silent_clients *s, const struct instance *i)
 {
-    struct client_record *c = find_client(arg, key);
-    if (c != NULL)
-        c->n_failures = is_open ? 0 : c->n_failures + 1;
+    return find_judged_client(s, i) != NULL;
+}
+
+static bool needs_port_probe(const struct instance *i)
+{
+    return !is_checked(i) && spec_has_keeper(i->spec) && spec_may_accept_tcp(i->spec);
+}
+
+static void on_port_result(void *arg, uint64_t key, const struct probe_result *result)
+{
+    const struct silent_clients *s = arg;
+    struct client_record *c = find_client(s, key);
+    if (c == NULL)
+        return;
+    if (result->kind != FAILURE_TIMEOUT && c->replied_ms == 0)
+        c->replied_ms = s->until_ms;
+    if (result->status != CHECK_CRITICAL) {
+        c->port = SIGN_SUCCESS;
+        c->open_ms = s->until_ms;
+        c->n_failures = 0;
+    } else if (result->kind == FAILURE_ERROR) { /* This node may not probe the address. */
+        c->port = SIGN_ABSENT;
+    } else if (++c->n_failures >= CLOSED_PROBES || c->open_ms == 0) {
+        c->port = result->kind == FAILURE_REFUSED ? SIGN_REFUSED : SIGN_NO_REPLY;
+    }
 }
 
 void silent_clients_probe(struct silent_clients *s, struct confirmer *confirmer, const struct instance *i)
 {
     const struct client_record *c = find_judged_client(s, i);
-    bool is_silent = c != NULL && s->are_most_heard && silence_ms(s, c) >= limit_ms(i);
-    if (!is_silent || is_checked(i))
+    if (c == NULL || !(is_quiet(s, c, i) || instance_is_overdue(i)) || !spec_has_keeper(i->spec))
         return;
-    if (spec_has_keeper(i->spec) && spec_may_accept_tcp(i->spec))
+    if (spec_may_accept_tcp(i->spec))
         confirm_probe_port(confirmer, i,
                            (struct port_listener){.on_result = on_port_result, .arg = s, .key = c->by_key.hash});
 }
 
-enum client_activity silent_clients_verdict(const struct silent_clients *s, const struct instance *i, bool fails_checks)
+void silent_clients_add_evidence(const struct silent_clients *s, const struct instance *i, struct evidence *ev)
 {
     const struct client_record *c = find_judged_client(s, i);
     if (c == NULL)
-        return CLIENT_UNKNOWN;
-    bool is_port_closed = c->n_failures >= CLOSED_PROBES;
-    bool is_unreachable = is_checked(i) ? fails_checks : is_port_closed;
-    if (s->are_most_heard && is_unreachable && silence_ms(s, c) >= i->spec->lease_ms)
-        return CLIENT_LOST;
-    if (is_checked(i) || s->deps->time->now_ms >= s->settled_ms)
-        return CLIENT_UNKNOWN;
-    if (silence_ms(s, c) < limit_ms(i))
-        return c->was_heard ? CLIENT_HEARD : CLIENT_UNKNOWN;
-    bool is_needed = !is_port_closed && instance_is_last_of_a_name(i, NULL);
-    return s->are_most_heard && !is_needed ? CLIENT_SILENT : CLIENT_UNKNOWN;
+        return;
+    uint64_t limit_ms = renew_timeout_ms(i->spec);
+    if (s->has_failed_nodes)
+        limit_ms += limit_ms / 2;
+    bool has_port_closed = c->open_ms != 0 && c->port != SIGN_SUCCESS;
+    bool may_renew_elsewhere = s->is_deaf && !has_port_closed && node_has_session(owner_of(s, i));
+    if (silence_ms(s, c) >= limit_ms && !may_renew_elsewhere)
+        ev->is_silent = true;
+    else if (c->was_heard)
+        ev->is_silent = false;
+    if (!ev->is_silent)
+        return;
+    if (s->blind_ms != 0)
+        ev->sighted_ms = (uint32_t)MIN(ev->sighted_ms, s->until_ms - s->blind_ms);
+    if (i->is_silent && instance_n_checks(i) > 0) /* This node runs the probe that the owner has stored. */
+        return;
+    ev->is_unanswered = c->port == SIGN_NO_REPLY && c->replied_ms == 0;
+    ev->replying_ms = c->replied_ms != 0 ? (uint32_t)(s->until_ms - c->replied_ms) : 0;
+    if (needs_port_probe(i))
+        ev->port = (struct observation){c->port, (uint32_t)(s->until_ms - MAX(c->since_ms, c->open_ms))};
 }

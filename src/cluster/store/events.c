@@ -109,7 +109,7 @@ static int apply_instance(struct cluster_store *s, struct key *k, const struct r
     if (owner == NULL)
         return ERR_NOMEM;
     track_key(s, k, owner, 0, txn);
-    k->binding = key_binding_of(s, r->spec, r->state);
+    k->binding = key_binding_of(s, r->spec, verdict_of(r->state, r->finding));
     k->is_imported = spec_is_imported(r->spec);
     if (k->binding != KEY_MOVABLE && !r->spec->has_host) {
         char address[ADDRESS_TEXT_MAX]; /* The node may have left before this process started. */
@@ -120,6 +120,8 @@ static int apply_instance(struct cluster_store *s, struct key *k, const struct r
         .id = r->id,
         .spec = r->spec,
         .state = r->state,
+        .finding = r->finding,
+        .is_disguised = r->is_disguised,
         .health_reason = r->health_reason,
         .drains = r->drains,
         .has_passed = r->has_passed,

@@ -184,11 +184,11 @@ static bool is_host_bound(const struct cluster_store *s, const struct instance_s
     return !liveness_node_list(s->membership)->is_one_host && spec_probes_loopback(spec, NULL, false);
 }
 
-enum key_binding key_binding_of(const struct cluster_store *s, const struct instance_spec *spec, uint8_t state)
+enum key_binding key_binding_of(const struct cluster_store *s, const struct instance_spec *spec, struct verdict v)
 {
     if (spec == NULL || !is_host_bound(s, spec))
         return KEY_MOVABLE;
-    if (state < STATE_CRITICAL) /* Not yet critical, draining, held or lost. */
+    if (v.state < STATE_CRITICAL || finding_is_notable(v.finding)) /* A name may have it, now or later. */
         return KEY_BOUND;
     return KEY_BOUND_INACTIVE;
 }

@@ -6,6 +6,7 @@
 
 #include "cluster/layout.h"
 #include "cluster/store/store.h"
+#include "model/registry/instance.h"
 
 /* The store's state for one node. It exists for every node that has had a node key or has been named as an owner. */
 struct key_owner {
@@ -94,7 +95,7 @@ void key_invalidate(struct key *k);
 void keys_mark_lost(struct cluster_store *s);
 
 /* Classifies a stored instance. `spec` is NULL for any other value. */
-enum key_binding key_binding_of(const struct cluster_store *s, const struct instance_spec *spec, uint8_t state);
+enum key_binding key_binding_of(const struct cluster_store *s, const struct instance_spec *spec, struct verdict v);
 /* Returns true if the key at `path` holds a host-bound instance, which no other node may own. Returns false if there is
  * no such key. */
 bool key_is_bound(const struct cluster_store *s, const char *path);

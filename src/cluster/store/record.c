@@ -22,7 +22,7 @@ static const struct spec_limits limits = {
 
 /* The fields before the empty line. */
 struct record_header {
-    const char *owner, *state, *reason, *service;
+    const char *owner, *state, *finding, *reason, *service;
     struct spec_input in;
     uint64_t lease_ms, drains, has_passed, blocked_until_ms;
 };
@@ -31,13 +31,21 @@ struct record_header {
 #define NUMBER(member) offsetof(struct record_header, member), true
 
 static const struct record_field rows[] = {
-    {"owner", TEXT(owner)},         {"state", TEXT(state)},
-    {"reason", TEXT(reason)},       {"draining", NUMBER(drains)},
-    {"passed", NUMBER(has_passed)}, {"check_tags", TEXT(in.check_tags)},
-    {"service", TEXT(service)},     {"id", TEXT(in.id)},
-    {"address", TEXT(in.address)},  {"port", TEXT(in.port)},
-    {"weight", TEXT(in.weight)},    {"priority", TEXT(in.priority)},
-    {"lease_ms", NUMBER(lease_ms)}, {"blocked_until_ms", NUMBER(blocked_until_ms)},
+    {"owner", TEXT(owner)},
+    {"state", TEXT(state)},
+    {"finding", TEXT(finding)},
+    {"reason", TEXT(reason)},
+    {"draining", NUMBER(drains)},
+    {"passed", NUMBER(has_passed)},
+    {"check_tags", TEXT(in.check_tags)},
+    {"service", TEXT(service)},
+    {"id", TEXT(in.id)},
+    {"address", TEXT(in.address)},
+    {"port", TEXT(in.port)},
+    {"weight", TEXT(in.weight)},
+    {"priority", TEXT(in.priority)},
+    {"lease_ms", NUMBER(lease_ms)},
+    {"blocked_until_ms", NUMBER(blocked_until_ms)},
 };
 #define N_ROWS ARRAY_LEN(rows)
 
@@ -98,6 +106,10 @@ static void write_instance(const struct store_op *op, const char *owner, struct 
         .in.port = format_number(spec->port, port),
         .lease_ms = spec->lease_ms,
     };
+    if (finding_is_notable(op->finding))
+        h.finding = finding_rules[op->finding].name;
+    if (op->is_disguised)
+        h.state = instance_state_name(op->state == STATE_CRITICAL ? STATE_PASSING : STATE_CRITICAL);
     if (op->state == STATE_CRITICAL && op->owner != NULL && op->owner->is_down)
         h.reason = NODE_DOWN_REASON;
     else if (op->state == STATE_CRITICAL && op->has_lost_address)
@@ -138,6 +150,19 @@ static bool find_state(const char *name, uint8_t *out)
     return false;
 }
 
+/* Reads the finding. If that contradicts the state, the state is meant for older nodes, and is replaced. */
+static void read_finding(const char *name, struct record *out)
+{
+    enum finding finding = finding_parse(name);
+    bool is_critical = out->state == STATE_CRITICAL;
+    if (finding == FINDING_NONE || (!is_critical && !instance_state_is_healthy(out->state)))
+        return;
+    out->finding = (uint8_t)finding;
+    out->is_disguised = is_critical != (finding >= FINDING_FAILING);
+    if (out->is_disguised)
+        out->state = is_critical ? STATE_PASSING : STATE_CRITICAL;
+}
+
 /* Verifies that the header names the service and the instance of the key at `path`. */
 static int check_names(const struct record_header *h, const char *path, struct err *e)
 {
@@ -171,6 +196,8 @@ static int read_instance(struct record_reader *r, const struct record_header *h,
         return err_set(e, ERR_FORMAT, "address, port or lease_ms is missing or too large");
     if (!find_state(h->state, &out->state))
         return err_set(e, ERR_FORMAT, "unknown instance state \"%.16s\"", h->state);
+    if (h->finding != NULL)
+        read_finding(h->finding, out);
     out->drains = drains_from_stored(h->drains);
     out->has_passed = h->has_passed != 0;
     out->owner = h->owner;

@@ -2,6 +2,7 @@
  *
  *     owner node-a            the node that tracks the lease and runs the checks
  *     state critical
+ *     finding refused         see model/registry/grade/grade.h; omitted if the instance is simply up or down
  *     reason http://:8080/healthz: connection refused  check output, while the checks exclude it from DNS
  *     service user_service    original spelling; the key contains the folded names
  *     id 10-0-0-5-8080
@@ -31,7 +32,8 @@ struct record {
     const char *owner; /* Name of the owner node, or NULL for a re-registration block. */
     const char *service, *id;
     struct instance_spec *spec; /* The caller owns this reference. NULL for a re-registration block. */
-    uint8_t state;              /* enum instance_state */
+    uint8_t state, finding;     /* See verdict_of. */
+    bool is_disguised;          /* See struct store_op. */
     const char *health_reason;  /* Untrusted message of the failing health check, or NULL if unknown. */
     uint32_t drains;            /* enum drain */
     bool has_passed;

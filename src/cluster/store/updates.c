@@ -130,7 +130,7 @@ static void cancel_conflicting_write(struct cluster_store *s, const char *path, 
  * record a report of that failure, and returns true. */
 static bool report_saved_failure(const struct cluster_store *s, const char *path, const struct store_record *r)
 {
-    if (r->revision > s->snapshot_revision || !instance_state_is_served(r->state))
+    if (r->revision > s->snapshot_revision || !instance_state_is_healthy(r->state))
         return false;
     const struct key *k = key_find(s, path);
     return k != NULL && s->on_saved_failure(s->failure_arg, r, k->was_critical);

@@ -281,7 +281,7 @@ int writes_submit(struct cluster_store *s, const struct store_op *op)
             w->until_ms = s->ctx->wall_ms + op->hold_ms;
     } else {
         w->owner = owner;
-        w->binding = key_binding_of(s, op->spec, op->state);
+        w->binding = key_binding_of(s, op->spec, verdict_of(op->state, op->finding));
     }
     return add_pending(s, op, w);
 }

@@ -71,6 +71,7 @@ int core_new(const struct core_deps *deps, const struct core_callbacks *callback
     c->queue.cap = QUEUE_MIN;
     c->deps = *deps;
     c->callbacks = *callbacks;
+    registry_set_names(deps->registry, publish_would_choose, deps->publisher);
     *out = c;
     return 0;
 }
@@ -162,6 +163,7 @@ static void save_static_health(struct core *c, const struct effect *change)
         .id = i->spec->id,
         .spec = i->spec,
         .state = (uint8_t)(change->u.change.is_removed ? STATE_NONE : instance_own_state(i)),
+        .finding = (uint8_t)instance_own_verdict(i).finding,
         .drains = i->drains,
         .revision = change->u.change.revision,
     };
@@ -479,7 +481,7 @@ static void submit_result(struct core *c, uint64_t probe, const struct probe_res
 void core_probe_done(struct core *c, uint64_t probe, const struct probe_result *result, const struct loop_time *t)
 {
     if ((probe & CORE_PEER_PROBE) != 0)
-        c->confirmer.peer_probe_done(c->confirmer.arg, probe, result->status);
+        c->confirmer.peer_probe_done(c->confirmer.arg, probe, result);
     else
         submit_result(c, probe, result, t);
     c->has_work = true;

@@ -88,7 +88,7 @@ void core_probe_done(struct core *c, uint64_t probe, const struct probe_result *
 struct core_confirmer {
     void *arg;
     bool (*intercept)(void *arg, const struct event *result); /* Returns true to withhold it from the registry. */
-    void (*peer_probe_done)(void *arg, uint64_t probe, enum check_status status);
+    void (*peer_probe_done)(void *arg, uint64_t probe, const struct probe_result *result);
 };
 /* Installs a cluster node's callbacks. One may withhold this server's probe results until peers confirm them, and the
  * other receives the results of the probes that run for peers. */

@@ -468,7 +468,7 @@ int health_resync(struct health *h, const struct registry *r)
 /* ── probes ── */
 
 /* Returns the timeout of the slot's next probe. That of an adaptive check is short while the target is known to respond
- * quickly, so that a hang is noticed early. The target gets the full time before anything but that depends on it. */
+ * quickly, so that a hang is noticed early. A critical check gives it the full time, before the instance is down. */
 static uint32_t choose_timeout_ms(const struct slot *s, uint16_t check)
 {
     const struct instance *i = s->plan->instance;
@@ -476,11 +476,8 @@ static uint32_t choose_timeout_ms(const struct slot *s, uint16_t check)
     const struct check_state *state = &i->checks->states[check];
     if (!spec->is_adaptive || state->status == CHECK_CRITICAL)
         return spec->timeout_ms;
-    if (state->kind == FAILURE_TIMEOUT)
-        return instance_retry_timeout_ms(i, spec);
-    if (!state->has_succeeded || responses_are_slow(&s->responses))
-        return spec->timeout_ms;
-    return CHECK_SHORT_TIMEOUT_MS;
+    bool may_be_slow = !state->has_succeeded || responses_are_slow(&s->responses);
+    return may_be_slow && state->kind != FAILURE_TIMEOUT ? spec->timeout_ms : CHECK_SHORT_TIMEOUT_MS;
 }
 
 /* Returns probe_job.connect_timeout_ms. Waiting longer for a handshake would only delay the next attempt. */
@@ -670,12 +667,12 @@ static uint64_t regular_due_ms(struct health *h, const struct active_probe *run)
 }
 
 /* Returns whether the result contradicts the check's status, and further probes are needed to change it. It tries the
- * result on a copy of the state, and assumes that the service can spare the instance, so that an established failure is
- * probed at the normal interval again. */
+ * result on a copy of the state, and disregards a fault of this node, so that an established failure is probed at the
+ * normal interval again. */
 static bool needs_confirmation(const struct active_probe *run, struct check_result result, uint64_t now_ms)
 {
     struct check_state next = run->slot->plan->instance->checks->states[run->check];
-    result.patience_ms = 0;
+    result.is_own_fault = false;
     (void)check_step(&next, &run->check_spec, &result, now_ms);
     bool has_failed = result.status == CHECK_CRITICAL;
     bool is_critical = next.status == CHECK_CRITICAL;

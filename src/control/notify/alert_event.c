@@ -45,7 +45,8 @@ int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r,
     if (tracker == NULL)
         return ERR_NOMEM;
     tracker->registry = r;
-    list_init(&tracker->allowances.oldest_first);
+    list_init(&tracker->allowances.starts);
+    list_init(&tracker->allowances.outages);
     int rc = alerts_init(&tracker->alerts, hash_key);
     if (rc == 0)
         rc = allowances_init(&tracker->allowances, hash_key);

@@ -1,4 +1,3 @@
-/* All allowances are equally long, so a list keeps them in the order in which they end. */
 #include "control/notify/allowance.h"
 
 #include <stdlib.h>
@@ -17,13 +16,15 @@ static uint64_t subject_hash(const struct allowances *all, const char *service, 
 int allowances_init(struct allowances *all, uint64_t hash_key)
 {
     all->hash_key = hash_key;
-    list_init(&all->oldest_first);
+    list_init(&all->starts);
+    list_init(&all->outages);
     return map_init(&all->by_subject);
 }
 
 void allowances_fini(struct allowances *all)
 {
-    LIST_WHILE_FIRST (struct allowance, first, &all->oldest_first, link)
+    list_splice(&all->starts, &all->outages);
+    LIST_WHILE_FIRST (struct allowance, first, &all->starts, link)
         allowance_end(all, first);
     map_fini(&all->by_subject);
 }
@@ -38,30 +39,43 @@ struct allowance *allowance_of_instance(const struct allowances *all, const stru
     return NULL;
 }
 
-struct allowance *allowance_of_service(const struct allowances *all, const char *service, enum allowance_kind kind)
+struct allowance *allowance_of_name(const struct allowances *all, enum allowance_kind kind, const char *service,
+                                    const char *tag)
 {
     if (all->by_subject.len == 0)
         return NULL;
     MAP_FOR_EACH_HASH (struct allowance, a, &all->by_subject, node, subject_hash(all, service, NULL))
-        if (a->kind == kind && label_equal(a->service, service))
+        if (a->kind == kind && label_equal(a->service, service) && strcmp(a->tag, tag) == 0)
             return a;
     return NULL;
 }
 
-struct allowance *allowance_begin(struct allowances *all, enum allowance_kind kind, const char *service,
-                                  const struct instance *i, uint64_t wall_us)
+static struct allowance *add(struct allowances *all, struct allowance fields, const char *service)
 {
-    struct allowance *a = i != NULL ? allowance_of_instance(all, i) : allowance_of_service(all, service, kind);
-    if (a != NULL)
-        return a;
-    a = malloc(sizeof(*a) + strlen(service) + 1);
+    size_t service_size = strlen(service) + 1;
+    struct allowance *a = malloc(sizeof(*a) + service_size + strlen(fields.tag) + 1);
     if (a == NULL)
         return NULL;
-    *a = (struct allowance){.kind = kind, .instance = i, .began_us = wall_us};
+    *a = fields;
     strcpy(a->service, service);
-    map_insert(&all->by_subject, &a->node, subject_hash(all, service, i));
-    list_push(&all->oldest_first, &a->link);
+    a->tag = strcpy(a->service + service_size, fields.tag);
+    map_insert(&all->by_subject, &a->node, subject_hash(all, service, a->instance));
+    list_push(a->kind == ALLOWANCE_OUTAGE ? &all->outages : &all->starts, &a->link);
     return a;
+}
+
+struct allowance *allowance_begin_instance(struct allowances *all, const struct instance *i, uint64_t wall_us)
+{
+    struct allowance *a = allowance_of_instance(all, i);
+    const struct allowance fields = {.kind = ALLOWANCE_INSTANCE, .instance = i, .began_us = wall_us, .tag = ""};
+    return a != NULL ? a : add(all, fields, i->service->name);
+}
+
+struct allowance *allowance_begin_name(struct allowances *all, enum allowance_kind kind, const char *service,
+                                       const char *tag, uint64_t wall_us)
+{
+    struct allowance *a = allowance_of_name(all, kind, service, tag);
+    return a != NULL ? a : add(all, (struct allowance){.kind = kind, .began_us = wall_us, .tag = tag}, service);
 }
 
 void allowance_end(struct allowances *all, struct allowance *a)

@@ -1,4 +1,4 @@
-/* The running start allowances. Times are on the wall clock. Control thread only. */
+/* The running allowances, each of which delays an alert. Times are on the wall clock. Control thread only. */
 #ifndef CONTROL_NOTIFY_ALLOWANCE_H
 #define CONTROL_NOTIFY_ALLOWANCE_H
 
@@ -9,6 +9,7 @@ enum allowance_kind {
     ALLOWANCE_COUNT,    /* A service has yet to reach min_instances. */
     ALLOWANCE_TAG,      /* The last holder of a check tag has stopped cleanly, and may return. */
     ALLOWANCE_VERDICT,  /* The verdict on a service is pending. It may have left the registry. */
+    ALLOWANCE_OUTAGE,   /* The name of a service or a check tag serves only instances that are critical. */
 };
 
 struct allowance {
@@ -17,13 +18,14 @@ struct allowance {
     enum allowance_kind kind;
     const struct instance *instance; /* for ALLOWANCE_INSTANCE */
     uint64_t began_us;
-    char *reason; /* Owned. Why the instance is critical, or the tag, or NULL. */
+    char *reason;    /* Owned. Why the instance is critical, or NULL. */
+    const char *tag; /* Follows `service`. "" unless the allowance is for a tag. */
     char service[];
 };
 
 struct allowances {
     struct map by_subject;
-    struct list oldest_first;
+    struct list starts, outages; /* Oldest first. All in one list are equally long. */
     uint64_t hash_key;
 };
 
@@ -31,11 +33,13 @@ int allowances_init(struct allowances *all, uint64_t hash_key) MUST_CHECK; /* Re
 void allowances_fini(struct allowances *all);
 /* These return NULL if no allowance is running. */
 struct allowance *allowance_of_instance(const struct allowances *all, const struct instance *i);
-struct allowance *allowance_of_service(const struct allowances *all, const char *service, enum allowance_kind kind);
-/* Begins an allowance unless one is running, and returns it, or NULL if out of memory. `i` is NULL for a service. The
- * caller must end the allowance of an instance before that leaves the registry. */
-struct allowance *allowance_begin(struct allowances *all, enum allowance_kind kind, const char *service,
-                                  const struct instance *i, uint64_t wall_us);
+struct allowance *allowance_of_name(const struct allowances *all, enum allowance_kind kind, const char *service,
+                                    const char *tag); /* `tag` is "" for the service itself. */
+/* These begin an allowance unless one is running, and return it, or NULL if out of memory. The caller must end the
+ * allowance of an instance before that leaves the registry. */
+struct allowance *allowance_begin_instance(struct allowances *all, const struct instance *i, uint64_t wall_us);
+struct allowance *allowance_begin_name(struct allowances *all, enum allowance_kind kind, const char *service,
+                                       const char *tag, uint64_t wall_us);
 void allowance_end(struct allowances *all, struct allowance *a); /* Frees it. Accepts NULL. */
 
 #endif

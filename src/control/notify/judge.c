@@ -17,6 +17,7 @@
 
 #define REASON_MAX          (CHECKS_REASON_MAX + SOURCE_MAX) /* holds check output or the description of a crash */
 #define ALLOWANCES_PER_TICK 500
+#define OUTAGE_ALLOWANCE_MS 30000 /* A name that serves only critical instances pages after this time. */
 
 struct occasion occasion_now(const struct alert_tracker *tracker, const char *service, uint64_t wall_us)
 {
@@ -80,7 +81,7 @@ static void track_allowance(struct allowances *all, const struct effect *x, uint
     }
     bool starts_over = !is_unhealthy(old) || (old == STATE_CRITICAL && i->state == STATE_STARTING);
     if (starts_over)
-        a = allowance_begin(all, ALLOWANCE_INSTANCE, i->service->name, i, wall_us);
+        a = allowance_begin_instance(all, i, wall_us);
     if (a == NULL || i->state == old)
         return;
     char reason[CHECKS_REASON_MAX];
@@ -100,7 +101,8 @@ void judge_instance(struct alert_tracker *tracker, const struct occasion *o, con
 {
     struct alert *alert = alerts_find(&tracker->alerts, o->name, i->spec->id);
     struct alert_update update = update_for(o, i->spec->id, kind_of_state[i->state]);
-    if (is_starting(tracker, i)) {
+    bool is_still_served = i->state == STATE_CRITICAL && instance_is_chosen(i);
+    if (is_starting(tracker, i) || is_still_served) {
         if (!is_raised(alert))
             return;
         update.event.kind = alert->newest->event.kind;
@@ -111,7 +113,7 @@ void judge_instance(struct alert_tracker *tracker, const struct occasion *o, con
         update.event.reason = reason;
     update.spec = i->spec;
     if (!o->is_quiet) /* Otherwise the other instances may not be loaded yet. */
-        update.n_expected = MAX(o->service->n_served + i->has_passed, 1U);
+        update.n_expected = MAX(o->service->n_healthy + i->has_passed, 1U);
     update_alert(tracker, alert, &update);
 }
 
@@ -150,7 +152,7 @@ void end_loss(struct alert_tracker *tracker, const struct occasion *o, struct al
 
 void end_loss_if_replaced(struct alert_tracker *tracker, const struct occasion *o, struct alert *alert)
 {
-    if (o->service->n_served >= alert->n_expected && !alert_is_looping(alert))
+    if (o->service->n_healthy >= alert->n_expected && !alert_is_looping(alert))
         end_loss(tracker, o, alert, "the service has as many healthy instances as before");
 }
 
@@ -212,7 +214,7 @@ static void judge_removal(struct alert_tracker *tracker, const struct occasion *
     update.spec = o->spec;
     update.is_unregistered = true;
     update.is_automatic_removal = x->u.change.kind == CHANGE_REMOVED || x->u.change.kind == CHANGE_EXPIRED;
-    update.n_expected = MAX(o->service->n_served + was_healthy, 1U);
+    update.n_expected = MAX(o->service->n_healthy + was_healthy, 1U);
     struct alert_group *group = alerts_find_group(&tracker->alerts, o->name);
     if (group != NULL && alert_kind_is_loss(update.event.kind))
         group->has_outlived_losses = false;
@@ -241,44 +243,71 @@ static bool has_tag_check(const struct instance *i, const char *tag)
     return false;
 }
 
-/* Returns ALERT_RESTORED if a served instance has the check tag, ALERT_SHORTAGE if one could get it, and otherwise
- * ALERT_REMOVED. */
-static enum alert_kind judge_tag(const struct service *s, const char *tag)
+/* Returns whether the instance works, as far as alerts are concerned. Protection mode has an alert of its own. */
+static bool is_working(const struct instance *i)
 {
-    enum alert_kind kind = ALERT_REMOVED;
+    return instance_is_healthy(i) || (i->is_failed && i->service->is_protected);
+}
+
+enum tag_state {
+    TAG_UNUSED,
+    TAG_MISSING, /* An instance could get the check tag. */
+    TAG_FAILING, /* Its name serves only critical instances. */
+    TAG_WORKING,
+};
+
+static enum tag_state judge_tag(const struct service *s, const char *tag)
+{
+    enum tag_state best = TAG_UNUSED;
     if (s->n_registered == 0)
-        return kind;
+        return best;
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
-        if (instance_is_served(i) && spec_has_check_tag(i->spec, tag))
-            return ALERT_RESTORED;
+        bool has_tag = spec_has_check_tag(i->spec, tag);
         bool is_drained = kind_of_state[i->state] == ALERT_REMOVED;
-        if (kind == ALERT_REMOVED && !is_drained && has_tag_check(i, tag))
-            kind = ALERT_SHORTAGE;
+        if (has_tag && is_working(i))
+            return TAG_WORKING;
+        if (has_tag && instance_grade(i) != GRADE_DOWN)
+            best = TAG_FAILING;
+        else if (best == TAG_UNUSED && !is_drained && has_tag_check(i, tag))
+            best = TAG_MISSING;
     }
-    return kind;
+    return best;
+}
+
+/* Times the outage of a name that serves only critical instances (`is_failing`). Returns whether its alert has yet to
+ * wait. `tag` is "" for the name of the service. */
+static bool awaits_outage(struct alert_tracker *tracker, const struct occasion *o, const char *tag, bool is_failing)
+{
+    bool is_overdue = o->overdue_outage != NULL && strcmp(o->overdue_outage, tag) == 0;
+    if (is_failing && !is_overdue)
+        return allowance_begin_name(&tracker->allowances, ALLOWANCE_OUTAGE, o->name, tag, o->wall_us) != NULL;
+    allowance_end(&tracker->allowances, allowance_of_name(&tracker->allowances, ALLOWANCE_OUTAGE, o->name, tag));
+    return false;
 }
 
 static void update_tag_alert(struct alert_tracker *tracker, const struct occasion *o, const char *tag)
 {
+    static const enum alert_kind kinds[] = {ALERT_REMOVED, ALERT_SHORTAGE, ALERT_SHORTAGE, ALERT_RESTORED};
     char subject[ALERT_SUBJECT_MAX];
     snprintf(subject, sizeof(subject), SHORTAGE_OF_TAG "%s", tag);
-    struct alert_update update = update_for(o, subject, judge_tag(o->service, tag));
+    struct alert *alert = alerts_find(&tracker->alerts, o->name, subject);
+    enum tag_state state = judge_tag(o->service, tag);
+    if (awaits_outage(tracker, o, tag, state == TAG_FAILING && !is_raised(alert)))
+        return;
+    struct alert_update update = update_for(o, subject, kinds[state]);
     if (update.event.kind == ALERT_SHORTAGE) {
         update.event.severity = SEVERITY_CRITICAL;
         update.event.reason = "no healthy instance has it any more";
     }
-    update_alert(tracker, alerts_find(&tracker->alerts, o->name, subject), &update);
+    update_alert(tracker, alert, &update);
 }
 
-/* Delays the alert for the tag by a start allowance. Returns false if another tag is waiting, or memory ran out. */
+/* Delays the alert for a missing tag by a start allowance. Returns false if it is not missing, or memory ran out. */
 static bool await_tag(struct alert_tracker *tracker, const struct occasion *o, const char *tag)
 {
-    if (judge_tag(o->service, tag) != ALERT_SHORTAGE)
+    if (judge_tag(o->service, tag) != TAG_MISSING)
         return false;
-    struct allowance *a = allowance_begin(&tracker->allowances, ALLOWANCE_TAG, o->name, NULL, o->wall_us);
-    if (a != NULL && a->reason == NULL)
-        a->reason = strdup(tag);
-    return a != NULL && strcmp(cstr_or_empty(a->reason), tag) == 0;
+    return allowance_begin_name(&tracker->allowances, ALLOWANCE_TAG, o->name, tag, o->wall_us) != NULL;
 }
 
 /* Raises an alert for each check tag that has lost its last holder by this change, unless that is a drain or a restart.
@@ -286,6 +315,8 @@ static bool await_tag(struct alert_tracker *tracker, const struct occasion *o, c
 static void judge_former_tags(struct alert_tracker *tracker, const struct occasion *o, const struct effect *x)
 {
     const struct instance_spec *old = x->u.change.old_spec;
+    if (old == NULL && x->u.change.new_state == STATE_CRITICAL) /* It is restored, perhaps as a last resort. */
+        old = x->u.change.new_spec;
     enum instance_state state = x->u.change.new_state;
     bool is_paused = kind_of_state[state] == ALERT_REMOVED || state == STATE_STARTING;
     if (old == NULL || (is_paused && !x->u.change.is_removed))
@@ -301,15 +332,15 @@ static void judge_count(struct alert_tracker *tracker, const struct occasion *o)
 {
     const struct service *s = o->service;
     struct alert *alert = alerts_find(&tracker->alerts, o->name, SHORTAGE_OF_INSTANCES);
-    uint32_t n_counted = s->n_served;
+    uint32_t n_counted = s->n_healthy;
     if (!is_raised(alert))
         n_counted += s->by_state[STATE_STARTING];
     bool is_short = n_counted < s->policy.min_instances;
     if (is_short && !is_raised(alert) && !o->is_count_overdue) {
-        if (allowance_begin(&tracker->allowances, ALLOWANCE_COUNT, o->name, NULL, o->wall_us) != NULL)
+        if (allowance_begin_name(&tracker->allowances, ALLOWANCE_COUNT, o->name, "", o->wall_us) != NULL)
             return;
     }
-    allowance_end(&tracker->allowances, allowance_of_service(&tracker->allowances, o->name, ALLOWANCE_COUNT));
+    allowance_end(&tracker->allowances, allowance_of_name(&tracker->allowances, ALLOWANCE_COUNT, o->name, ""));
     char reason[sizeof("min_instances is 65535")];
     struct alert_update update = update_for(o, SHORTAGE_OF_INSTANCES, is_short ? ALERT_SHORTAGE : ALERT_RESTORED);
     if (is_short) {
@@ -326,7 +357,7 @@ static struct service_facts gather_facts(const struct alert_table *table, const 
     const struct service *s = o->service;
     const struct alert_group *group = alerts_find_group(table, o->name);
     struct service_facts f = {
-        .n_served = service_served_count(s),
+        .n_served = s->is_protected ? service_served_count(s) : s->n_healthy,
         .has_failure = s->n_failed > 0, /* The table may have no room for their alerts. */
         .has_candidate = s->n_registered > s->by_state[STATE_DRAINING] + s->by_state[STATE_MAINTENANCE],
         .was_down = was_down,
@@ -350,7 +381,7 @@ static struct service_facts gather_facts(const struct alert_table *table, const 
 static enum alert_kind reach_verdict(struct alert_tracker *tracker, const struct occasion *o, struct alert *alert)
 {
     bool was_down = is_raised(alert);
-    struct allowance *pending = allowance_of_service(&tracker->allowances, o->name, ALLOWANCE_VERDICT);
+    struct allowance *pending = allowance_of_name(&tracker->allowances, ALLOWANCE_VERDICT, o->name, "");
     struct service_facts facts = gather_facts(&tracker->alerts, o, was_down);
     facts.has_abandoned_start |= pending != NULL;
     if (alert != NULL) {
@@ -358,10 +389,13 @@ static enum alert_kind reach_verdict(struct alert_tracker *tracker, const struct
         alert->has_removed_instance = is_lasting && (alert->has_removed_instance || o->is_removed_by_check);
         facts.has_failure |= alert->has_removed_instance;
     }
+    bool serves_only_critical = facts.n_served == 0 && o->service->n_chosen > 0;
+    if (awaits_outage(tracker, o, "", serves_only_critical && !was_down))
+        return ALERT_SERVICE_UP;
     enum service_verdict verdict = service_verdict(facts);
     if (verdict != VERDICT_PENDING)
         allowance_end(&tracker->allowances, pending);
-    else if (allowance_begin(&tracker->allowances, ALLOWANCE_VERDICT, o->name, NULL, o->wall_us) != NULL && was_down)
+    else if (allowance_begin_name(&tracker->allowances, ALLOWANCE_VERDICT, o->name, "", o->wall_us) != NULL && was_down)
         return ALERT_SERVICE_DOWN;
     if (verdict == VERDICT_DOWN)
         return ALERT_SERVICE_DOWN;
@@ -406,7 +440,7 @@ static void judge_change(struct alert_tracker *tracker, const struct occasion *o
     judge_instance(tracker, o, i, reason);
 
     struct alert_group *group = alerts_find_group(&tracker->alerts, o->name);
-    bool has_become_healthy = instance_is_healthy(i) && !instance_state_is_served(x->u.change.old_state);
+    bool has_become_healthy = instance_is_healthy(i) && !instance_state_is_healthy(x->u.change.old_state);
     if (group == NULL || !has_become_healthy || is_back)
         return;
     LIST_FOR_EACH_SAFE (struct alert, lost, &group->losses, in_group)
@@ -449,17 +483,19 @@ void alert_tracker_change(struct alert_tracker *tracker, const struct effect *ch
 
 static void expire_allowance(struct alert_tracker *tracker, struct allowance *a, uint64_t wall_us)
 {
-    char reason[CHECKS_REASON_MAX];
+    char reason[CHECKS_REASON_MAX], tag[TAG_MAX + 1];
     const struct instance *i = a->instance;
     struct occasion o = occasion_now(tracker, a->service, wall_us);
     o.is_count_overdue = a->kind == ALLOWANCE_COUNT;
     o.is_verdict_overdue = a->kind == ALLOWANCE_VERDICT;
     o.has_abandoned_start = o.is_verdict_overdue; /* Otherwise the service is down, and this has no effect. */
-    bool is_about_tag = a->kind == ALLOWANCE_TAG;
     CSTR_COPY(reason, cstr_or_empty(a->reason));
+    CSTR_COPY(tag, a->tag);
+    if (a->kind == ALLOWANCE_OUTAGE)
+        o.overdue_outage = tag;
     allowance_end(&tracker->allowances, a);
-    if (is_about_tag && reason[0] != '\0')
-        update_tag_alert(tracker, &o, reason);
+    if (tag[0] != '\0')
+        update_tag_alert(tracker, &o, tag);
     if (i != NULL) {
         o.spec = i->spec;
         judge_instance(tracker, &o, i, reason);
@@ -467,11 +503,12 @@ static void expire_allowance(struct alert_tracker *tracker, struct allowance *a,
     judge_service(tracker, &o);
 }
 
-static uint64_t end_allowances(struct alert_tracker *tracker, uint64_t wall_us)
+static uint64_t end_allowances(struct alert_tracker *tracker, struct list *running, uint64_t duration_ms,
+                               uint64_t wall_us)
 {
     unsigned n_ended = 0;
-    LIST_WHILE_FIRST (struct allowance, oldest, &tracker->allowances.oldest_first, link) {
-        uint64_t left_ms = remaining_ms(oldest->began_us, START_ALLOWANCE_MS * UINT64_C(1000), wall_us);
+    LIST_WHILE_FIRST (struct allowance, oldest, running, link) {
+        uint64_t left_ms = remaining_ms(oldest->began_us, duration_ms * 1000, wall_us);
         if (left_ms > 0 || n_ended == ALLOWANCES_PER_TICK)
             return left_ms;
         expire_allowance(tracker, oldest, wall_us);
@@ -495,7 +532,8 @@ static uint64_t end_loops(struct alert_table *table, uint64_t wall_us)
 
 uint64_t alert_tracker_tick(struct alert_tracker *tracker, uint64_t wall_us)
 {
-    uint64_t allowance_ms = end_allowances(tracker, wall_us);
+    uint64_t start_ms = end_allowances(tracker, &tracker->allowances.starts, START_ALLOWANCE_MS, wall_us);
+    uint64_t outage_ms = end_allowances(tracker, &tracker->allowances.outages, OUTAGE_ALLOWANCE_MS, wall_us);
     uint64_t loop_ms = end_loops(&tracker->alerts, wall_us);
-    return MIN(allowance_ms, loop_ms);
+    return MIN(MIN(start_ms, outage_ms), loop_ms);
 }

@@ -32,12 +32,13 @@ struct occasion {
     const struct service *service; /* never NULL; without instances if it is not in the registry */
     struct instance_spec *spec;    /* of the instance concerned, or NULL */
     uint64_t revision, wall_us;
-    bool is_quiet;             /* Watchers do not see the change, so it stays out of the history. */
-    bool is_automatic_removal; /* The instance has left without a deregistration. */
-    bool is_removed_by_check;  /* A check's `remove=` has caused that. */
-    bool has_abandoned_start;  /* The instance was stopped before it had become healthy. */
-    bool is_count_overdue;     /* ALLOWANCE_COUNT is over. */
-    bool is_verdict_overdue;   /* ALLOWANCE_VERDICT is over, or does not apply. */
+    bool is_quiet;              /* Watchers do not see the change, so it stays out of the history. */
+    bool is_automatic_removal;  /* The instance has left without a deregistration. */
+    bool is_removed_by_check;   /* A check's `remove=` has caused that. */
+    bool has_abandoned_start;   /* The instance was stopped before it had become healthy. */
+    bool is_count_overdue;      /* ALLOWANCE_COUNT is over. */
+    bool is_verdict_overdue;    /* ALLOWANCE_VERDICT is over, or does not apply. */
+    const char *overdue_outage; /* The tag whose ALLOWANCE_OUTAGE has just ended, "" for the service, or NULL. */
 };
 
 static inline bool is_raised(const struct alert *alert) /* Accepts NULL. */

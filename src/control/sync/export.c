@@ -154,8 +154,7 @@ static void update_keys(struct export *x, const struct service *service, const c
 /* Makes the instance's keys exist if DNS serves it and it was not imported, and otherwise queues their deletion. */
 static void sync_instance(struct export *x, const struct instance *i)
 {
-    enum served_reason reason = instance_reason(i, (struct served_name){.is_hidden = i->service->is_hidden});
-    bool is_exported = served_rules[reason].is_in_name && !import_owns(x->registry, i);
+    bool is_exported = instance_is_served(i) && !i->service->is_hidden && !import_owns(x->registry, i);
     update_keys(x, i->service, i->spec->id, is_exported ? i->spec : NULL);
 }
 
@@ -165,9 +164,13 @@ void export_change(struct export *x, const struct effect *change)
         return;
     const struct instance *i = change->u.change.instance;
     const struct instance_spec *old = change->u.change.old_spec;
-    if (i == NULL) { /* A change of the whole service needs a scan. */
+    const struct name_tally *tally = &change->u.change.service->tally;
+    bool may_move_others = tally->n[GRADE_DOUBTFUL] + tally->n[GRADE_LAST_RESORT] > 0; /* The name chooses anew. */
+    if (i == NULL || may_move_others)
         x->next_walk_ms = 0;
-    } else if (change->u.change.is_removed) {
+    if (i == NULL)
+        return;
+    if (change->u.change.is_removed) {
         if (old != NULL)
             update_keys(x, change->u.change.service, old->id, NULL);
     } else if (i->spec != NULL) {

@@ -20,12 +20,16 @@ libregistry_a_SOURCES = \
 	src/model/registry/emit.h \
 	src/model/registry/entry.c \
 	src/model/registry/entry.h \
+	src/model/registry/grade/choice.c \
+	src/model/registry/grade/choice.h \
+	src/model/registry/grade/grade.c \
+	src/model/registry/grade/grade.h \
 	src/model/registry/health/check_tags.c \
 	src/model/registry/health/check_tags.h \
 	src/model/registry/health/checks.c \
 	src/model/registry/health/checks.h \
-	src/model/registry/health/fail_fast.c \
-	src/model/registry/health/fail_fast.h \
+	src/model/registry/health/evidence.c \
+	src/model/registry/health/evidence.h \
 	src/model/registry/health/flap.c \
 	src/model/registry/health/flap.h \
 	src/model/registry/health/protection.c \

@@ -35,6 +35,7 @@ struct effect *change_add(struct registry *r, struct effects *out, struct entry 
     at->u.change.new_state = e->pub.state;
     at->u.change.revision = r->revision;
     at->u.change.is_quiet = false;
+    at->u.change.has_new_finding = false;
     at->u.change.is_removed = false;
     at->u.change.is_service_removed = false;
     return at;
@@ -89,11 +90,12 @@ void replica_close_gap(struct registry *r, struct effects *out)
     effects_add(out, EFFECT_GAP)->u.gap.revision = ++r->revision;
 }
 
-/* Returns whether watchers should see a change. They do not see a CHANGE_STATE that leaves the state as it was, which
+/* Returns whether watchers should see a change. They do not see a CHANGE_STATE that leaves the verdict as it was, which
  * reports only a new owning node. */
 static bool is_visible(const struct effect *x)
 {
-    return x->u.change.kind != CHANGE_STATE || x->u.change.old_state != x->u.change.new_state;
+    bool has_new_verdict = x->u.change.old_state != x->u.change.new_state || x->u.change.has_new_finding;
+    return x->u.change.kind != CHANGE_STATE || has_new_verdict;
 }
 
 void replica_finish_write(struct registry *r, struct effects *out, size_t from)

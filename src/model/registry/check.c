@@ -29,7 +29,7 @@ static bool has_failed_enough(const struct check_state *c, const struct check_sp
     if (!spec->is_adaptive)
         return c->fall >= spec->fall;
     uint64_t failing_ms = now_ms - c->failing_since_ms;
-    if (failing_ms < result->patience_ms)
+    if (result->is_own_fault && failing_ms < GRADE_PATIENCE_MS)
         return false;
     if (result->kind == FAILURE_TIMEOUT)
         return c->fall >= FAST_TIMEOUTS && failing_ms >= FAST_TIMEOUTS_MS;
@@ -80,7 +80,8 @@ static void count_result(struct check_state *c, const struct check_result *resul
     c->rise = 0;
     /* If the target is reachable again, the earlier timeouts were lost packets and must not add to a pause. */
     bool is_new_failure = is_reachable_again && c->fall <= RESTARTS_MAX;
-    if (c->fall == 0 || is_new_failure)
+    bool has_reporter_restarted = result->is_provisional && result->duration_ms == 0; /* It has seen a success. */
+    if (c->fall == 0 || is_new_failure || has_reporter_restarted)
         c->failing_since_ms = now_ms - result->duration_ms;
     c->failing_s = MIN((now_ms - c->failing_since_ms) / 1000, FAILING_MAX_S);
     if (c->fall < UINT16_MAX)
@@ -93,11 +94,10 @@ bool check_step(struct check_state *c, const struct check_spec *spec, const stru
     must(result->status != CHECK_NONE);
     bool has_results = c->rise > 0 || c->fall > 0;
     bool has_only_initial_status = c->is_assumed && !has_results;
+    bool had_tag = check_grants_tag(c);
     count_result(c, result, now_ms);
-    bool is_tolerated = result->is_provisional && result->duration_ms < result->patience_ms;
-    bool keeps_tag = result->is_inconclusive && c->status == CHECK_PASSING && !c->is_contested;
     enum check_status next;
-    if (is_tolerated || keeps_tag)
+    if (result->is_inconclusive && c->status == CHECK_PASSING && !c->is_contested)
         next = c->status;
     else if (result->is_immediate || has_only_initial_status || c->status == CHECK_NONE)
         next = result->status;
@@ -105,6 +105,8 @@ bool check_step(struct check_state *c, const struct check_spec *spec, const stru
         next = status_after_failure(c, spec, result, now_ms);
     else
         next = status_after_success(c, spec, result->status);
+    bool is_tag_spared = result->status != CHECK_CRITICAL || (result->spares_tag && !c->is_contested);
+    c->keeps_tag = spec->has_tag && next == CHECK_CRITICAL && had_tag && is_tag_spared;
     if (next == c->status)
         return false;
     /* In Consul, a TTL check is critical from its registration, so the wait for a report counts towards `remove`. */
@@ -114,15 +116,6 @@ bool check_step(struct check_state *c, const struct check_spec *spec, const stru
         c->since_ms = now_ms;
     c->status = next;
     return true;
-}
-
-bool check_has_failed_fast(const struct check_state *c, const struct check_spec *spec, uint64_t now_ms)
-{
-    if (!check_is_adaptive(c, spec) || c->status != CHECK_CRITICAL || c->fall == 0)
-        return false;
-    if (c->is_assumed) /* Its first result has decided, whether or not the service could spare the instance. */
-        return false;
-    return now_ms - c->failing_since_ms < CHECK_PATIENCE_MS;
 }
 
 /* Returns whether the `len` bytes of one UTF-8 character are a control character other than newline and tab. */

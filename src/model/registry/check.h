@@ -6,13 +6,12 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "model/registry/grade/grade.h"
 #include "model/spec/check_spec.h"
 
 #define CHECK_OUTPUT_MAX 512 /* Bytes of check output stored for LIST, including the NUL. */
-/* How long failures must last if the service cannot spare the instance. With the wait for the first and the last probe,
- * this amounts to about 30 s. */
-#define CHECK_PATIENCE_MS 27000
-#define FAILING_MAX_S     31 /* Longer failures are all alike. */
+#define FAILING_MAX_S    31  /* Longer failures are all alike. */
+_Static_assert(FAILING_MAX_S * 1000 > GRADE_PATIENCE_MS, "a reported failure must be able to end the patience");
 
 /* How long an agent has to repeat its claim to a tag that another instance has gained. It reports every 2.5 s. */
 #define CHECK_CONTEST_MS 3500
@@ -49,8 +48,8 @@ struct check_report {
     enum check_status status;
     enum failure_kind failure; /* FAILURE_NONE unless the status is CHECK_CRITICAL. */
     uint16_t public_len;       /* Of the note; see struct check_output. */
-    /* The status is CHECK_CRITICAL, but the check is adaptive and its reporter cannot tell whether the service can
-     * spare the instance. The server decides by `failing_s`, as it does for its own probes. */
+    /* The status is CHECK_CRITICAL, but the check is adaptive, so the instance is not down yet. The server grades it
+     * by `failure` and `failing_s`, as it does for its own probes. */
     bool is_provisional;
     uint8_t failing_s;
     const char *note;  /* May be NULL. */
@@ -66,7 +65,7 @@ struct check_output {
 struct check_state {
     enum check_status status : 3;   /* CHECK_NONE until the first result */
     enum failure_kind kind : 3;     /* Of the latest result. */
-    enum timeout_phase timeout : 3; /* Of the latest result. */
+    enum timeout_phase timeout : 2; /* Of the latest result. */
     bool is_external : 1;           /* The registration states the status (META_RESULT), which never expires. */
     bool is_unconfirmed : 1;        /* No second node has confirmed the failure. Suspends `remove=`. */
     bool is_refuted : 1;            /* The latest success was that of a peer, in place of a failure on this node. */
@@ -75,6 +74,7 @@ struct check_state {
     bool is_provisional : 1;        /* Of the latest report; see struct check_report. */
     bool is_inconclusive : 1;       /* Of the latest result; see struct check_result. */
     bool is_contested : 1;          /* Another instance has gained the check's tag since its latest success. */
+    bool keeps_tag : 1;             /* The check is critical, but only from timeouts that spare its tag. */
     unsigned failing_s : 5;         /* How long the failures had lasted at the latest result, up to FAILING_MAX_S. */
     unsigned public_len : 10;       /* Of `output`; see struct check_output. */
     uint16_t rise, fall;            /* Current number of consecutive successes and failures. */
@@ -95,7 +95,8 @@ struct check_result {
     bool is_provisional; /* See struct check_report. */
     enum timeout_phase timeout;
     uint32_t duration_ms; /* How long the probe took, or the reported failures have lasted. */
-    uint32_t patience_ms; /* See instance_patience_ms. */
+    bool is_own_fault;    /* It is a timeout at a node that seems to be cut off. */
+    bool spares_tag;      /* See check_tags_are_spared. */
 };
 
 /* Applies a result and returns whether the status changed. A check becomes critical after `fall` consecutive failures,
@@ -103,7 +104,7 @@ struct check_result {
  * or to changes between passing and warning. With mode=consul, `rise` also applies between passing and warning.
  *
  * An adaptive check repeats a failed probe at once, so the count alone says little. Its timeouts must also last for
- * about 4 s, and any failure must last for `patience_ms`.
+ * about 4 s, or for GRADE_PATIENCE_MS if they are the node's own fault.
  *
  * An inconclusive result leaves a passing check as it is, unless its tag is contested. */
 bool check_step(struct check_state *c, const struct check_spec *spec, const struct check_result *result,
@@ -115,9 +116,17 @@ static inline bool check_is_adaptive(const struct check_state *c, const struct c
     return spec->is_adaptive || c->is_provisional;
 }
 
-/* Returns whether an adaptive check, here or at an agent, is critical although it has been failing for less than
- * CHECK_PATIENCE_MS. Returns false for any other check. */
-bool check_has_failed_fast(const struct check_state *c, const struct check_spec *spec, uint64_t now_ms);
+/* Returns whether a check with `tag=` gives the instance that tag. */
+static inline bool check_grants_tag(const struct check_state *c)
+{
+    return c->status == CHECK_PASSING || c->keeps_tag;
+}
+
+/* Returns whether a probe with this result has had no sign of life from the target's address. */
+static inline bool probe_is_unanswered(const struct check_spec *spec, enum failure_kind kind, enum timeout_phase phase)
+{
+    return kind == FAILURE_TIMEOUT && (phase != TIMEOUT_RESPONSE || spec->type == CHECK_UDP);
+}
 
 /* Makes a sanitized UTF-8 copy of `text`, which may be NULL. Replaces unprintable bytes with '?', trims trailing white
  * space, and truncates to CHECK_OUTPUT_MAX at a character boundary. The caller frees *out, which is NULL if the result

@@ -67,7 +67,8 @@ struct effect {
             uint64_t revision;
             /* Not reported to watchers, for example an ownership change or a change that EFFECT_GAP covers. */
             bool is_quiet;
-            bool is_removed; /* The instance is no longer registered. */
+            bool has_new_finding; /* The grade may have changed, even if the state has not. */
+            bool is_removed;      /* The instance is no longer registered. */
             /* The service no longer exists, and the publisher must clear service->publish. The next step frees the
              * struct, unless an ID blocked by HOLD keeps it alive for possible reuse. */
             bool is_service_removed;

@@ -228,6 +228,7 @@ void entry_release_expired_block(struct entry *e, uint64_t now_ms)
 void entry_set_spec(struct registry *r, struct entry *e, struct instance_spec *spec)
 {
     const char *service = e->pub.service->folded;
+    service_count_grade(&e->pub, -1);
     r->dead_spec = e->pub.spec;
     e->pub.spec = NULL;
     if (spec != NULL) {
@@ -235,6 +236,8 @@ void entry_set_spec(struct registry *r, struct entry *e, struct instance_spec *s
         charge_block(e, false);
         service_charge(r, service_of(e), spec);
     }
+    service_count_grade(&e->pub, 1);
+    service_choose(r, e->pub.service);
     storage_charge(&r->accounts, service, spec);
     storage_release(&r->accounts, service, r->dead_spec);
     e->pub.is_silent = spec != NULL && spec_is_silent(spec);
@@ -297,28 +300,29 @@ void service_move_to_end(struct registry *r, struct service_entry *s)
     list_move(&r->order, &s->link);
 }
 
-/* Updates the counts of healthy instances after the entry's state or address resolution has changed. `was_served` is
- * the earlier result of instance_is_healthy. */
-static void count_served(struct registry *r, struct entry *e, bool was_served)
+/* Counts the instance by its health and its grade, or with a `change` of -1 undoes that. */
+static void count_health(const struct entry *e, int change)
 {
-    int change = instance_is_healthy(&e->pub) - was_served; /* -1, 0 or 1 */
-    e->pub.service->n_served += (uint32_t)change;
-    r->counts.served += (uint64_t)change;
+    if (instance_is_healthy(&e->pub))
+        e->pub.service->n_healthy += (uint32_t)change;
+    service_count_grade(&e->pub, change);
 }
 
 void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolved)
 {
-    bool was_served = instance_is_healthy(&e->pub);
+    count_health(e, -1);
     e->pub.is_unresolved = is_unresolved;
-    count_served(r, e, was_served);
+    count_health(e, 1);
+    service_choose(r, e->pub.service);
 }
 
-void entry_set_state(struct registry *r, struct entry *e, enum instance_state state)
+void entry_set_verdict(struct registry *r, struct entry *e, struct verdict verdict)
 {
+    enum instance_state state = verdict.state;
     enum instance_state old = e->pub.state;
     struct service *s = e->pub.service;
     bool did_exist = service_exists(s);
-    bool was_served = instance_is_healthy(&e->pub);
+    count_health(e, -1);
     bool is_out_of_service = state == STATE_NONE || state == STATE_DRAINING || state == STATE_LOST;
     e->pub.overlaid = STATE_NONE;
     if (e->pub.is_host_drained && !is_out_of_service) {
@@ -339,9 +343,12 @@ void entry_set_state(struct registry *r, struct entry *e, enum instance_state st
     }
     r->counts.services += (uint64_t)service_exists(s) - (uint64_t)did_exist;
     e->pub.state = state;
+    e->pub.finding = verdict_of(state, verdict.finding).finding;
+    e->pub.stored_finding = verdict.finding;
     hosts_count(r, e->pub.service, e->pub.spec, state, 1);
     hosts_count(r, e->pub.service, e->pub.spec, old, -1);
-    count_served(r, e, was_served);
+    count_health(e, 1);
+    service_choose(r, e->pub.service);
     protection_count(e);
     if (!did_exist && service_exists(s))
         service_move_to_end(r, service_of(e));

@@ -17,10 +17,11 @@ struct entry {
     struct wheel_entry timer;
     struct op *pending;          /* The operation in flight, or NULL. Owned. */
     struct binding *binding;     /* Link to the client session, or NULL. Owned. */
-    uint64_t retry_ms : 57;      /* Earliest lease clock time to retry a failed write, or 0. */
+    uint64_t retry_ms : 56;      /* Earliest lease clock time to retry a failed write, or 0. */
     bool is_shortened : 1;       /* The lease was shortened because its session closed. */
     bool is_delete_in_doubt : 1; /* This node sent a delete that may have committed or still could. */
     bool is_unsaved : 1;         /* Writing the current state to the store failed. */
+    bool is_disguised : 1;       /* Of the stored record; see struct store_op. */
     bool is_static : 1;          /* Defined by a file; the registration is not in the store. */
     bool is_static_dirty : 1;    /* A change to the static definition has yet to be applied. */
     bool is_override_dirty : 1;  /* overrides_apply has work here. The service and the registry repeat the flag. */
@@ -119,10 +120,10 @@ void entry_set_spec(struct registry *r, struct entry *e, struct instance_spec *s
 void entry_set_block(struct entry *e, uint64_t end_ms);
 /* Stops charging for a block that has expired. In a cluster, the entry outlasts it (entry_has_tombstone). */
 void entry_release_expired_block(struct entry *e, uint64_t now_ms);
-/* Sets the state, ends any node-local state (overlay), and updates the counters of the service and the registry. On a
+/* Sets the verdict, ends any node-local state (overlay), and updates the counters of the service and the registry. On a
  * drained host, the instance shows STATE_MAINTENANCE instead and `overlaid` keeps `state`, unless that is none,
  * draining or lost. A service that becomes visible moves to the end of the iteration order. */
-void entry_set_state(struct registry *r, struct entry *e, enum instance_state state);
+void entry_set_verdict(struct registry *r, struct entry *e, struct verdict verdict);
 /* Records whether the instance's host name lacks an address, and updates the counts of served instances. */
 void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolved);
 

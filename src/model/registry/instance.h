@@ -9,6 +9,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "model/registry/check.h"
+#include "model/registry/grade/choice.h"
 #include "model/registry/store.h"
 #include "model/spec/spec.h"
 
@@ -29,10 +30,42 @@ enum instance_state {
 };
 extern const char *const instance_state_names[];        /* Indexed by the enum, and terminated by NULL. */
 const char *instance_state_name(enum instance_state s); /* Returns a name such as "starting". */
-/* Returns whether instances in this state are normally included in DNS responses. */
-static inline bool instance_state_is_served(enum instance_state s)
+static inline bool instance_state_is_healthy(enum instance_state s)
 {
     return s == STATE_PASSING || s == STATE_WARNING;
+}
+
+/* A state with the finding behind it. The two are stored and changed together. */
+struct verdict {
+    enum instance_state state;
+    enum finding finding;
+};
+
+/* Returns a verdict whose finding fits the state. A record may have none, which means up or down. */
+static inline struct verdict verdict_of(enum instance_state state, enum finding finding)
+{
+    if (instance_state_is_healthy(state))
+        return (struct verdict){state, finding == FINDING_SILENT ? FINDING_SILENT : FINDING_NONE};
+    if (state == STATE_CRITICAL && finding >= FINDING_FAILING && finding < N_FINDINGS)
+        return (struct verdict){state, finding};
+    return (struct verdict){state, FINDING_FAILED};
+}
+
+/* Returns the verdict for a state that says all there is to say. */
+static inline struct verdict plain_verdict(enum instance_state state)
+{
+    return verdict_of(state, FINDING_NONE);
+}
+
+static inline bool verdict_equal(struct verdict a, struct verdict b)
+{
+    return a.state == b.state && a.finding == b.finding;
+}
+
+/* Returns whether the finding says more than the state does, so that it has to be stored. */
+static inline bool finding_is_notable(enum finding finding)
+{
+    return finding != FINDING_NONE && finding != FINDING_FAILED;
 }
 
 /* Which addresses an A or AAAA response has. */
@@ -74,16 +107,20 @@ struct instance_checks {
     uint32_t epoch;
     uint16_t n;                   /* Number of checks; 0 if they have been removed. */
     uint8_t n_suppressions;       /* Recent flap suppressions. Each doubles the duration of the next. */
+    bool is_overdue;              /* RENEW_TIMEOUT has ended. */
     uint64_t flap_ms;             /* Lease clock time at which the leaky bucket of health changes will be empty. */
     uint64_t suppressed_until_ms; /* End of the latest flap suppression on the lease clock, or 0. */
     uint64_t movable_ms;          /* In a cluster, the end of the hold-down after a takeover, on the lease clock. */
     uint64_t renew_by_ms;         /* When RENEW_TIMEOUT ends on the lease clock; 0 unless it is running. */
     uint32_t renew_timeout_ms;
     uint32_t min_interval_ms; /* Between regular probes, while another node owns the instance. */
-    bool is_overdue;          /* RENEW_TIMEOUT has ended, which makes the instance critical. */
-    bool is_reassigned;       /* Its client is silent, and another has registered its address and port since. */
-    uint32_t extended_s;      /* By how much this node has extended the lease for a silent client. */
-    void *health;             /* Private to the probe scheduler, which clears it when the instance is removed. */
+    /* The next five are on the lease clock, or 0. */
+    uint64_t renewed_ms;   /* The last renewal of a silent client, or when this node started the lease. */
+    uint64_t replied_ms;   /* When the address first replied to a probe during that silence. */
+    uint64_t supported_ms; /* When the lease last counted as renewed without the client. */
+    uint64_t blind_ms;     /* When this node last had reason to doubt its own network. */
+    uint64_t named_ms;     /* When a name last had the instance although it was critical. */
+    void *health;          /* Private to the probe scheduler, which clears it when the instance is removed. */
     struct check_state states[];
 };
 
@@ -107,17 +144,18 @@ struct instance {
     struct list link;                 /* In service->ordered while registered. */
     uint64_t registered_ms;           /* Time of the first registration, on the lease clock. */
     uint64_t revision;                /* Revision of the last change or, in a cluster, the last write. */
-    uint64_t order : 47;              /* Registration sequence number, increasing along service->ordered. */
+    uint64_t order : 41;              /* Registration sequence number, increasing along service->ordered. */
     enum instance_state state : 4;    /* STATE_NONE while not registered */
     enum instance_state overlaid : 4; /* The stored state under an overlay or a host drain, otherwise STATE_NONE. */
+    enum finding finding : 4, stored_finding : 4; /* They belong to `state` and to instance_stored_state. */
     bool is_host_drained : 1, has_override : 1;
-    bool has_passed : 1;          /* Has been healthy since it was registered or last in STATE_STARTING. */
-    bool is_failed : 1;           /* Was served until its checks failed or its lease expired. */
-    bool is_unresolved : 1;       /* Not served, because this node has no address for its host name. */
-    bool has_refused_renewal : 1; /* See instance_take_refused_renewal. */
-    bool is_silent : 1;           /* Repeats spec_is_silent. */
-    uint32_t drains;              /* enum drain */
-    uint32_t hold_author;         /* While HOLD blocks the ID: see drain_author. */
+    bool has_passed : 1;    /* Has been healthy since it was registered or last in STATE_STARTING. */
+    bool is_failed : 1;     /* Was served until its checks failed or its lease expired. */
+    bool is_unresolved : 1; /* Not served, because this node has no address for its host name. */
+    bool was_heard : 1;     /* See instance_take_heard. */
+    bool is_silent : 1;     /* Repeats spec_is_silent. */
+    uint32_t drains;        /* enum drain */
+    uint32_t hold_author;   /* While HOLD blocks the ID: see drain_author. */
 };
 
 static inline uint16_t instance_n_checks(const struct instance *i) /* Counts the health checks in i->checks. */
@@ -141,6 +179,28 @@ static inline enum instance_state instance_own_state(const struct instance *i)
 {
     return i->state == STATE_MAINTENANCE ? instance_stored_state(i) : i->state;
 }
+/* The same two, with their findings. */
+static inline struct verdict instance_stored_verdict(const struct instance *i)
+{
+    return verdict_of(instance_stored_state(i), i->stored_finding);
+}
+static inline struct verdict instance_own_verdict(const struct instance *i)
+{
+    return i->state == STATE_MAINTENANCE ? instance_stored_verdict(i) : verdict_of(i->state, i->finding);
+}
+/* Returns the verdict for an instance that had failed when this node last knew. It is doubtful if that is all. */
+static inline struct verdict instance_known_failure(const struct instance *i)
+{
+    const struct verdict own = instance_own_verdict(i);
+    return own.state == STATE_CRITICAL ? own : (struct verdict){STATE_CRITICAL, FINDING_FAILING};
+}
+/* Returns the grade by which names choose. An instance without an address is down, whatever its checks say. */
+static inline enum grade instance_grade(const struct instance *i)
+{
+    if (i->state == STATE_NONE || i->is_unresolved)
+        return GRADE_DOWN;
+    return finding_rules[i->finding].grade;
+}
 /* Returns the reason for which the instance's host is drained, which may be "", or NULL if it is not drained. */
 const char *instance_drain_reason(const struct instance *i);
 /* Returns the weight that an operator's override gives the instance, or `registered` if there is none. */
@@ -157,15 +217,16 @@ static inline uint16_t instance_priority(const struct instance *i)
 {
     return i->has_override ? instance_overridden_priority(i, i->spec->priority) : i->spec->priority;
 }
-/* Returns the state that the local checks of an instance indicate, which may not be stored yet. A draining or lost
- * instance keeps its state. An overdue TTL check of this node's own instance counts as critical even before its timer
- * fires. */
-enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms);
+/* Returns what this node knows of the instance's health, which may not be stored yet. An overdue TTL check of its own
+ * instance counts as failed even before the timer fires. */
+struct evidence instance_evidence(const struct instance *i, uint64_t now_ms);
+/* Grades the evidence, and returns the finding with its state: starting, passing, warning or critical. */
+struct verdict evidence_verdict(const struct evidence *ev);
 /* Returns whether another node may take over an instance with local checks: it has no session, and no recent
  * takeover. */
 bool instance_is_movable(struct instance *i, uint64_t now_ms);
-/* Returns whether this node, while paused, has refused a renewal of the instance since the previous call. */
-bool instance_take_refused_renewal(struct instance *i);
+/* Returns whether this node has accepted or refused a renewal of the instance since the previous call. */
+bool instance_take_heard(struct instance *i);
 /* Lists the check tags that the local checks indicate, like spec_check_tags. Returns `out`. */
 char *instance_checked_tags(const struct instance *i, char out[CHECK_TAGS_SIZE]);
 
@@ -173,12 +234,14 @@ struct service {
     struct map_node node; /* In registry->services, keyed by normalized name. */
     const char *name;     /* Spelled as it was first registered or configured. */
     const char *folded;
-    struct list ordered; /* Registered instances, in order of first registration. */
-    uint32_t n_registered, n_served;
-    uint32_t by_state[STATE_LOST + 1]; /* Number of registered instances in each state. */
-    uint32_t n_failed;                 /* Number of instances with is_failed set, for protection mode. */
-    uint32_t n_silent;                 /* Passing or warning instances whose clients are silent. */
-    uint32_t n_leaving;                /* Healthy instances whose pending write will take them out of DNS. */
+    struct list ordered;                        /* Registered instances, in order of first registration. */
+    uint32_t n_registered, n_healthy, n_chosen; /* See served.h. */
+    uint32_t by_state[STATE_LOST + 1];          /* Number of registered instances in each state. */
+    uint32_t n_failed;                          /* Number of instances with is_failed set, for protection mode. */
+    uint32_t n_silent;                          /* Passing or warning instances whose clients are silent. */
+    struct name_tally tally;                    /* Of the service's own name. */
+    uint32_t n_at_up_priority; /* Instances that are up at tally.up_priority; 0 if that is out of date. */
+    uint32_t n_displacing;     /* Doubtful ones with a lower priority value than that. */
     struct service_policy policy;
     bool is_configured;     /* Has a [service NAME] section, so it exists even without instances. */
     bool is_hidden;         /* Not in DNS, because the name contains a dot or a zone file defines it. */
@@ -191,27 +254,6 @@ struct service {
 /* Returns the answer mode in effect: an operator's override, or else that of the policy. */
 enum answer_mode service_answer_mode(const struct service *s);
 
-/* Returns whether a few seconds of this kind of failure may take the instance out of DNS. Refused connections may,
- * unless nothing else could serve the name. Other failures may only if half of the service remains, because overload or
- * a network fault can cause them at every instance. It is always true for an instance that is unhealthy or already
- * leaving. */
-bool instance_may_fail_fast(const struct instance *i, enum failure_kind kind);
-/* Returns how long failures of an adaptive check must last before it becomes critical: CHECK_PATIENCE_MS unless it may
- * fail fast, CHECK_DEFAULT_TIMEOUT_MS for timeouts of the last instance with a tag, or 0. The silence of its client may
- * change that (model/registry/lease/silence.h). */
-uint32_t instance_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind);
-/* Says why a healthy instance whose client is silent stays or leaves. The text is static. */
-const char *instance_silence_reason(const struct instance *i);
-/* Returns the timeout of a probe that repeats a failed one. It is short only if a failure would just move traffic. */
-uint32_t instance_retry_timeout_ms(const struct instance *i, const struct check_spec *check);
-/* Returns whether the service's name, or that of one of the instance's tags, has no other healthy instance. Unless
- * `counts` is NULL, only those that pass this test count. In a very large service, it may give up and return true. */
-typedef bool instance_test_fn(const struct instance *i);
-bool instance_is_last_of_a_name(const struct instance *i, instance_test_fn *counts);
-/* Returns whether the instance fails only by the fast rule (instance_may_fail_fast): it has a critical health check or
- * an overdue renewal, and every critical one is adaptive and has failed for less than about 30 s. If so, *kind is
- * FAILURE_REFUSED if any of them was refused, and otherwise FAILURE_TIMEOUT. */
-bool instance_has_failed_fast(const struct instance *i, uint64_t now_ms, enum failure_kind *kind);
 /* Returns whether the instance stays `draining` after its lease, because its client would otherwise register it again
  * without the operator's drain. A client without a holder may have made that drain itself. */
 static inline bool instance_keeps_drain(const struct instance *i)

@@ -16,6 +16,7 @@
 #include "model/registry/entry.h"
 #include "model/registry/health/check_tags.h"
 #include "model/registry/health/checks.h"
+#include "model/registry/health/evidence.h"
 #include "model/registry/health/protection.h"
 #include "model/registry/lease/timer.h"
 #include "model/registry/names.h"
@@ -253,7 +254,8 @@ static int plan_make(struct registry *r, const struct service_policy *defaults, 
 static void replace_check(struct registry *r, struct entry *e, struct instance_spec *block,
                           struct instance_checks *checks, uint64_t now_ms)
 {
-    enum instance_state health = health_state(e->pub.checks);
+    const struct evidence ev = evidence_collect(&e->pub, now_ms);
+    const struct verdict health = evidence_verdict(&ev);
     checks_attach(checks, block, ++r->next_epoch);
     checks_replace(e, checks);
     check_begin(&checks->states[0], &checks->specs[0], now_ms);

@@ -31,6 +31,8 @@ struct registry {
     void *may_write_arg;
     registry_lend_fn *lend; /* May be NULL. */
     void *lend_arg;
+    registry_names_fn *names; /* May be NULL. */
+    const void *names_arg;
     struct client_hosts hosts;
     struct registry_counts counts;
     struct setting_table settings;
@@ -48,6 +50,7 @@ struct registry {
     uint64_t resumed_ms;                      /* Lease clock time at which the last pause ended, or 0. */
     const char *node;                         /* From registry_set_host, like `addresses`; NULL until then. */
     const struct buf *addresses;
+    const struct node_list *nodes; /* May be NULL. */
 };
 
 #endif

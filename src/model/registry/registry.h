@@ -55,9 +55,8 @@ struct registry_options {
     uint32_t max_services, max_instances; /* max_instances applies per service. */
     uint32_t expiry_slice;                /* Maximum number of timers processed per step. */
     bool is_shared;                       /* The store is shared by a cluster. Cannot change on reload. */
-    bool is_partial;         /* It holds only one host's instances, so every service counts as able to spare one. */
-    uint32_t lease_slack_ms; /* The first value for registry_set_lease_slack. A reload ignores it. */
-    uint32_t flap_changes;   /* Health changes allowed per flap_window_ms before suppression; 0 disables it. */
+    uint32_t lease_slack_ms;              /* The first value for registry_set_lease_slack. A reload ignores it. */
+    uint32_t flap_changes; /* Health changes allowed per flap_window_ms before suppression; 0 disables it. */
     uint32_t flap_window_ms, flap_hold_ms;
 };
 
@@ -130,10 +129,7 @@ struct event {
         } config;
         struct token_request token;
         const struct registry_setting *setting;
-        struct {
-            enum instance_state state;
-            const char *reason; /* A static text, or NULL. */
-        } overlay;
+        struct verdict overlay;
         struct {
             bool is_on;
             uint32_t min_interval_ms; /* See struct instance_checks. */
@@ -146,8 +142,7 @@ struct event {
     } u;
 };
 
-/* Returns the input of check_step for an EVENT_PROBE_RESULT of the instance. For a failure, it decides whether a few
- * seconds of such failures may make the check critical. It changes nothing. */
+/* Returns the input of check_step for an EVENT_PROBE_RESULT of the instance. It changes nothing. */
 struct check_result instance_probe_result(const struct instance *i, const struct event *ev);
 
 /* ── the registry ── */
@@ -172,6 +167,12 @@ void registry_set_rights(struct registry *r, registry_may_write_fn *fn, void *ar
 typedef void registry_lend_fn(void *arg, const struct instance *i, const struct instance_spec *spec,
                               char tags[CHECK_TAGS_SIZE]);
 void registry_set_tag_lender(struct registry *r, registry_lend_fn *fn, void *arg, uint64_t now_ms);
+/* Sets a function that returns whether a name of one of the instance's tags or ports would choose it if it had this
+ * grade. The registry itself counts only for the name of each service. */
+typedef bool registry_names_fn(const void *arg, const struct instance *i, enum grade grade);
+void registry_set_names(struct registry *r, registry_names_fn *fn, const void *arg);
+/* Sets the nodes of the cluster, for whose older ones the stored state also has to say whether to serve an instance. */
+void registry_set_nodes(struct registry *r, const struct node_list *nodes);
 
 struct silence_counts {
     uint32_t n_hosts, n_silent; /* of the hosts whose clients keep instances registered */
@@ -200,7 +201,7 @@ uint64_t registry_next_ms(const struct registry *r);
 uint64_t registry_revision(const struct registry *r);
 
 /* Restores a stored record before the first step, without advancing the revision. An instance gets a full lease. It
- * keeps a passing or warning state and its check tags; in any other state, its checks start over. A re-registration
+ * keeps its grade and its check tags; if it is down, its checks start over. A re-registration
  * block resumes, capped at lease_max_ms. Returns ERR_BADARG for an invalid name, an empty record or a duplicate ID,
  * ERR_FORMAT for an invalid setting, or ERR_NOMEM. */
 int registry_restore(struct registry *r, const struct store_record *rec, uint64_t now_ms,

@@ -18,12 +18,14 @@
 
 /* Gives the checks the saved health and the saved check `tags`. The server's downtime says nothing about an instance,
  * so it stays in its names until there is new evidence. */
-static void restore_health(const struct registry *r, struct entry *e, const struct store_record *rec, const char *tags)
+static void restore_health(struct registry *r, struct entry *e, const struct store_record *rec, const char *tags)
 {
     struct instance_checks *checks = e->pub.checks;
-    enum instance_state saved = (enum instance_state)rec->state;
+    const struct verdict saved = verdict_of(rec->state, rec->finding);
     /* A check's initial status must not revive an instance that has failed since its registration. */
-    checks_restore(checks, instance_state_is_served(saved) ? saved : STATE_STARTING);
+    checks_restore(checks, saved.finding != FINDING_FAILED ? saved : plain_verdict(STATE_STARTING));
+    if (finding_is_notable(saved.finding)) /* The next grade starts from this one. */
+        entry_set_verdict(r, e, saved);
     check_tags_restore(checks, tags);
 
     /* After a long downtime, a failure is unlikely to be a short pause, so the first result of each check decides. */
@@ -31,7 +33,8 @@ static void restore_health(const struct registry *r, struct entry *e, const stru
     if (rec->downtime_ms < lease_ms || e->pub.is_silent)
         return;
     for (size_t k = 0; k < instance_n_checks(&e->pub); k++)
-        checks->states[k].is_assumed = checks->states[k].status != CHECK_NONE;
+        checks->states[k].is_assumed =
+            checks->states[k].status != CHECK_NONE && checks->states[k].status != CHECK_CRITICAL;
 }
 
 /* Registers a stored instance in the new entry `e`, with a full lease, and reports it. After an error, the entry is
@@ -50,11 +53,11 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
         return rc;
     entry_install(r, e, rec->spec, checks, now_ms);
     e->pub.drains = rec->drains;
-    restore_health(r, e, rec, spec_check_tags(rec->spec, tags));
-    overdue_restore(e, (enum instance_state)rec->state);
     entry_append(r, e, now_ms);
+    restore_health(r, e, rec, spec_check_tags(rec->spec, tags));
+    overdue_restore(e, verdict_of(rec->state, rec->finding), now_ms);
     e->pub.deadline_ms = lease_end(r, e, false, now_ms);
-    entry_set_state(r, e, entry_desired_state(e, now_ms));
+    entry_set_verdict(r, e, entry_desired_verdict(e, now_ms));
     change_add(r, out, e, CHANGE_REGISTERED, STATE_NONE)->u.change.old_spec = NULL;
     entry_arm(r, e, now_ms);
     return 0;
@@ -96,10 +99,13 @@ int registry_restore_health(struct registry *r, const struct store_record *rec, 
     registry_free_dead(r);
     if (e == NULL || !e->is_static || !entry_is_registered(e))
         return ERR_NOTFOUND;
-    int rc = effects_reserve(out, START_EFFECTS, 0);
+    int rc = effects_reserve(out, START_EFFECTS + 1, 0);
     if (rc != 0)
         return rc;
+    enum instance_state old = e->pub.state;
     e->pub.drains = rec->drains;
     restore_health(r, e, rec, rec->check_tags);
+    if (e->pub.state != old)
+        change_add(r, out, e, CHANGE_STATE, old);
     return entry_reconcile(r, e, NULL, now_ms, out);
 }

@@ -1,9 +1,10 @@
-/* To add a rule, add a reason, its row here and in docs/architecture.md, and its condition below.
- *
- * DNS does not call these functions for a query. The publisher stores instance_is_healthy and is_failed with each
- * member, and a name selects members by these flags, so that protection mode and on_empty cost no pass over a service.
- * A change of what instance_own_reason reads must therefore be counted and reported, as in entry_set_unresolved. */
+/* DNS does not call these functions for a query. The publisher stores the grade and is_failed with each member, and a
+ * name selects members by these flags, so that a new choice, protection mode and on_empty cost no pass over a service.
+ * A change of what instance_grade reads must therefore be counted and reported, as in entry_set_unresolved. */
 #include "model/registry/served.h"
+
+#include "base/minmax.h"
+#include "model/registry/entry.h"
 
 const struct served_rule served_rules[N_SERVED_REASONS] = {
     [REASON_HIDDEN] = {"hidden", true, false, "a dot in its service's name or the zone file keeps it out of DNS"},
@@ -11,14 +12,17 @@ const struct served_rule served_rules[N_SERVED_REASONS] = {
     [REASON_PASSING] = {"passing", true, true, "it is healthy"},
     [REASON_WARNING] = {"warning", true, true, "a check reports a warning"},
     [REASON_PROTECTED] = {"protected", true, true, "it has failed, but protection mode serves it"},
+    [REASON_DOUBTFUL] = {"doubtful", true, true, "it is doubtful, but too few other instances are up"},
+    [REASON_LAST_RESORT] = {"last_resort", true, true, "it is a last resort, and the name has nothing better"},
     [REASON_ANY_STATE] = {"any_state", false, true, "the name includes it regardless of health"},
-    [REASON_ON_EMPTY] = {"on_empty", false, true, "no instance is healthy, so on_empty = all includes it"},
+    [REASON_ON_EMPTY] = {"on_empty", false, true, "no instance is served, so on_empty = all includes it"},
     [REASON_DRAINING] = {"draining", false, false, "it is drained"},
     [REASON_MAINTENANCE] = {"maintenance", false, false, "its host is drained"},
     [REASON_LOST] = {"lost", false, false, "its lease was not renewed"},
     [REASON_HELD] = {"held", false, false, "its health changes too often"},
     [REASON_UNRESOLVED] = {"unresolved", false, false, "its host name has no address"},
     [REASON_STARTING] = {"starting", false, false, "its checks have not passed yet"},
+    [REASON_SILENT] = {"silent", false, false, "its client is silent, and enough other instances are up"},
     [REASON_CRITICAL] = {"critical", false, false, "it has failed"},
 };
 
@@ -43,18 +47,27 @@ enum served_reason instance_own_reason(const struct instance *i)
     return REASON_CRITICAL;
 }
 
+/* Returns the reason for an instance that the name has chosen, or that protection mode serves. */
+static enum served_reason reason_for_serving(const struct instance *i, struct served_name name)
+{
+    if (name.is_hidden)
+        return REASON_HIDDEN;
+    if (name.is_outranked)
+        return REASON_STANDBY;
+    if (i->is_failed && i->service->is_protected)
+        return REASON_PROTECTED;
+    if (instance_grade(i) == GRADE_UP)
+        return instance_own_reason(i);
+    return instance_grade(i) == GRADE_DOUBTFUL ? REASON_DOUBTFUL : REASON_LAST_RESORT;
+}
+
 enum served_reason instance_reason(const struct instance *i, struct served_name name)
 {
-    enum served_reason own = instance_own_reason(i);
-    bool is_healthy = served_rules[own].is_served;
-    bool is_protected = i->is_failed && i->service->is_protected;
-    if (is_healthy || is_protected) {
-        if (name.is_hidden)
-            return REASON_HIDDEN;
-        if (name.is_outranked)
-            return REASON_STANDBY;
-        return is_healthy ? own : REASON_PROTECTED;
-    }
+    enum grade grade = instance_grade(i);
+    bool is_protected = i->service->is_protected && (i->is_failed || grade != GRADE_DOWN);
+    if (grade == GRADE_UP || is_protected || name_has(name.choice, grade, instance_priority(i)))
+        return reason_for_serving(i, name);
+    enum served_reason own = instance_is_healthy(i) ? REASON_SILENT : instance_own_reason(i);
     if (name.is_hidden || i->is_unresolved)
         return own;
     if (name.ignores_health)
@@ -62,6 +75,68 @@ enum served_reason instance_reason(const struct instance *i, struct served_name 
     if (name.is_fallback)
         return REASON_ON_EMPTY;
     return own;
+}
+
+void registry_set_names(struct registry *r, registry_names_fn *fn, const void *arg)
+{
+    r->names = fn;
+    r->names_arg = arg;
+}
+
+bool instance_would_be_named(const struct instance *i, enum grade grade)
+{
+    const struct registry *r = const_service_entry_of(i->service)->registry;
+    if (instance_would_be_chosen(i, grade))
+        return true;
+    return grade != GRADE_DOWN && r->names != NULL && r->names(r->names_arg, i, grade);
+}
+
+/* ── the tally of a service ── */
+
+static void count_priority(struct service *s, const struct instance *i, int change)
+{
+    enum grade grade = instance_grade(i);
+    uint16_t priority = instance_priority(i);
+    if (grade == GRADE_UP && priority == s->tally.up_priority)
+        s->n_at_up_priority += (uint32_t)change;
+    else if (grade == GRADE_UP && priority < s->tally.up_priority)
+        s->n_at_up_priority = 0;
+    else if (grade == GRADE_DOUBTFUL && priority < s->tally.up_priority)
+        s->n_displacing += (uint32_t)change;
+}
+
+/* Finds the lowest priority value of the instances that are up, and counts again what depends on it. */
+static void recount_priorities(struct service *s)
+{
+    s->n_displacing = 0;
+    s->tally.up_priority = UINT16_MAX;
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+        if (instance_grade(i) == GRADE_UP)
+            s->tally.up_priority = MIN(s->tally.up_priority, instance_priority(i));
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+        count_priority(s, i, 1);
+}
+
+void service_count_grade(const struct instance *i, int change)
+{
+    struct service *s = i->service;
+    if (i->spec == NULL)
+        return;
+    name_count(&s->tally, instance_grade(i), change);
+    if (s->n_at_up_priority > 0)
+        count_priority(s, i, change);
+}
+
+void service_choose(struct registry *r, struct service *s)
+{
+    uint32_t n_chosen = s->tally.n[name_choose(&s->tally).worst];
+    if (name_needs_priority(&s->tally)) {
+        if (s->n_at_up_priority == 0)
+            recount_priorities(s);
+        n_chosen += s->tally.n[GRADE_UP] - s->n_displacing;
+    }
+    r->counts.served += (uint64_t)n_chosen - s->n_chosen;
+    s->n_chosen = n_chosen;
 }
 
 uint16_t instance_srv_weight(const struct instance *i)

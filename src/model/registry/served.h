@@ -1,5 +1,5 @@
-/* Decides whether an instance is served, and why. Everything that shows or exports instances uses this result. The
- * rules are listed under "Whether an instance is served" in docs/architecture.md. */
+/* Says whether a name has an instance, and why. It adds protection mode and the other options of a service to the
+ * name's choice (grade/choice.h). Everything that shows or exports instances uses this result. */
 #ifndef MODEL_REGISTRY_SERVED_H
 #define MODEL_REGISTRY_SERVED_H
 
@@ -12,6 +12,8 @@ enum served_reason {
     REASON_PASSING,
     REASON_WARNING,
     REASON_PROTECTED,
+    REASON_DOUBTFUL,
+    REASON_LAST_RESORT,
     REASON_ANY_STATE,
     REASON_ON_EMPTY,
     REASON_DRAINING,
@@ -20,50 +22,79 @@ enum served_reason {
     REASON_HELD,
     REASON_UNRESOLVED,
     REASON_STARTING,
+    REASON_SILENT,
     REASON_CRITICAL,
     N_SERVED_REASONS,
 };
 
 struct served_rule {
     const char *name; /* For programs; it never changes. A reason that only repeats a state has the name of that. */
-    bool is_served;   /* The field "served". It does not depend on the DNS name. */
+    bool is_served;   /* The field "served". */
     bool is_in_name;  /* The name's responses include the instance; for a standby, only those for SRV. */
     const char *text; /* For people. */
 };
 extern const struct served_rule served_rules[N_SERVED_REASONS];
 
-/* What the decision needs to know about a DNS name. With all members false, it judges the instance alone. */
+/* What the decision needs to know about a DNS name. */
 struct served_name {
+    struct name_choice choice;
     bool is_hidden;      /* The name is not in DNS, or static zone data takes precedence. */
     bool ignores_health; /* It is an instance name or a peers name. */
     bool is_fallback;    /* See service_falls_back. */
     bool is_outranked;   /* Its A and AAAA responses omit the instance for others with a lower priority value. */
 };
 
+/* Returns the facts of the service's own name, apart from on_empty, standbys and whether it is hidden. */
+static inline struct served_name served_name_of(const struct service *s)
+{
+    return (struct served_name){.choice = name_choose(&s->tally)};
+}
+
 /* Returns why one of the instance's names does or does not have it. */
 enum served_reason instance_reason(const struct instance *i, struct served_name name);
 /* Returns the reason that would apply without protection mode and without the rules of any name. */
 enum served_reason instance_own_reason(const struct instance *i);
 
-/* Returns whether the instance is served on its own merit. Such instances are counted in service.n_served. */
+/* Returns whether the instance is passing or warning, and has an address. service.n_healthy counts these. */
 static inline bool instance_is_healthy(const struct instance *i)
 {
-    return served_rules[instance_own_reason(i)].is_served;
+    return instance_state_is_healthy(i->state) && !i->is_unresolved;
 }
 
-/* Returns whether the instance is served, either as healthy or through protection mode. */
+/* Returns whether the service's name has chosen the instance. Protection mode plays no part. */
+static inline bool instance_is_chosen(const struct instance *i)
+{
+    return name_has(name_choose(&i->service->tally), instance_grade(i), instance_priority(i));
+}
+
+/* Returns whether the service's name has chosen the instance, or protection mode serves it. */
 static inline bool instance_is_served(const struct instance *i)
 {
-    return served_rules[instance_reason(i, (struct served_name){0})].is_served;
+    return served_rules[instance_reason(i, served_name_of(i->service))].is_served;
 }
+
+/* Returns whether the service's name would choose the instance if it had this grade. */
+static inline bool instance_would_be_chosen(const struct instance *i, enum grade grade)
+{
+    return name_would_have(i->service->tally, instance_grade(i), grade, instance_priority(i));
+}
+
+/* Returns whether one of the instance's names would choose it if it had this grade. See registry_set_names. */
+bool instance_would_be_named(const struct instance *i, enum grade grade);
 
 /* Returns the number of the service's instances for which instance_is_served is true. */
 static inline uint32_t service_served_count(const struct service *s)
 {
-    if (s->is_protected)
-        return s->n_served + s->n_failed;
-    return s->n_served;
+    return s->is_protected ? s->n_healthy + s->n_failed : s->n_chosen;
 }
+
+/* For the registry: counts the instance in the tally of its service. Call it with -1 before its grade or priority
+ * changes, and with 1 afterwards. */
+void service_count_grade(const struct instance *i, int change);
+/* For the registry: brings the choice of the service's name up to date with its tally. That costs a pass over the
+ * service only if most instances are doubtful and n_at_up_priority is 0. */
+struct registry;
+void service_choose(struct registry *r, struct service *s);
 
 /* Returns whether a name of the service that has `n_served` served instances falls back on all the others. */
 static inline bool service_falls_back(const struct service *s, uint32_t n_served)

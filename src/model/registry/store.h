@@ -145,6 +145,7 @@ struct store_op {
     /* Set for STORE_PUT, STORE_STATE and STORE_HEALTH. The store takes a reference if it needs it after `submit`. */
     struct instance_spec *spec;
     uint8_t state;    /* enum instance_state */
+    uint8_t finding;  /* enum finding */
     uint32_t drains;  /* enum drain */
     uint64_t hold_ms; /* For STORE_DELETE: how long to block re-registration of the ID, or 0. */
     /* An expiry or health change, which is retried until it commits. Standalone, it applies even if the write fails. */
@@ -158,6 +159,7 @@ struct store_op {
     uint8_t reason;        /* For STORE_DELETE: the enum change_kind for the changelogs of other nodes. */
     bool has_passed;       /* New instance->has_passed, replicated so that nodes agree on protection mode. */
     bool prefers_takeover; /* For STORE_PROXY: fail with ERR_MOVED if this node could take ownership instead. */
+    bool is_disguised;     /* Older nodes, which know no grades, are to read the opposite of its health. */
     bool has_lost_address; /* See instance_has_lost_address. */
     /* For STORE_DELETE and STORE_SYNC: no put of the instance that is already in flight may commit after this. */
     bool is_deregistration;
@@ -176,8 +178,8 @@ struct store_record {
     struct instance_spec *spec; /* NULL unless the record is a registered instance. */
     bool is_saved_health;
     const char *check_tags; /* For saved health: see spec_check_tags. */
-    uint8_t state;
-    uint32_t drains; /* enum drain */
+    uint8_t state, finding; /* See verdict_of. */
+    uint32_t drains;        /* enum drain */
     /* Remaining time (> 0) of a re-registration block. A store without a clock returns the original duration. A cluster
      * store returns 1 for a block that has expired but is still stored. */
     uint64_t hold_ms;
@@ -188,6 +190,7 @@ struct store_record {
     struct owner *owner;   /* The node that owns the lease, or NULL for this node. */
     uint8_t reason;        /* For a deletion: its cause, as an enum change_kind. */
     bool has_passed;       /* The value of instance->has_passed on the writing node. */
+    bool is_disguised;     /* See struct store_op. */
     bool has_failed_since; /* The overlay overrides `state` with STATE_CRITICAL. */
     bool is_relayed;       /* A peer has passed it on, so it is recent even if this node is paused. */
     const struct actor *actor;

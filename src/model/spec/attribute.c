@@ -2,6 +2,7 @@
  * attributes need code here, because each has its own representation. */
 #include "model/spec/attribute.h"
 
+#include <arpa/inet.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -197,14 +198,10 @@ bool spec_may_accept_tcp(const struct instance_spec *d)
     return d->port != 0;
 }
 
-const char *attribute_silent_reason(const char *silent)
+bool keeper_host_is_remote(const char *host)
 {
-    if (strcmp(silent, SILENT_CHECKED) == 0)
-        return "its client is silent; it stays while its checks pass";
-    if (strcmp(silent, SILENT_PROBED) == 0)
-        return "its client is silent; it stays if its port is open and it cannot be spared, or if most hosts are "
-               "silent";
-    return "its client is silent, and the server cannot probe it; it stays only if most hosts are silent";
+    uint8_t address[sizeof(struct in6_addr)];
+    return inet_pton(strchr(host, ':') != NULL ? AF_INET6 : AF_INET, host, address) == 1;
 }
 
 const char *spec_keeper_host(const struct instance_spec *d)

@@ -60,7 +60,7 @@
     ONE(CLIENT, client, "CLIENT address", "client", "ADDRESS", "remote Consul client that registered the instance", \
         .type = ATTR_STRING, .max = IP_ADDRESS_TEXT_MAX - 1) \
     ONE(RENEW_TIMEOUT, renew_timeout, "RENEW_TIMEOUT seconds", "renew-timeout", "SECONDS", \
-        "without checks, leave DNS after this time without a renewal; 0 is off (default: 10 for run and --keep)", \
+        "count the client as silent after this time without a renewal; 0 is off (default: 10 for run and --keep)", \
         .type = ATTR_NUMBER, .max = 86400) \
     ONE(OWN_ADDRESS, own_address, "OWN_ADDRESS", "own-address", NULL, \
         "if bound, be critical while the node lacks the address (default: set by the server)", .type = ATTR_FLAG) \
@@ -131,6 +131,7 @@ uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 #define SOURCE_STOPPING      "stopping "
 #define SOURCE_CONTAINER     "container "   /* starts the origin of a container, "container NAME on HOST" */
 #define SOURCE_CONSUL        "Consul node " /* starts the SOURCE of an instance of [consul] import */
+#define SILENT_CLIENT_REASON "its client is silent"
 #define SILENT_CONSUL_REASON "Consul is unavailable; it is served unless a probe of its port fails"
 /* Returns a SOURCE without SOURCE_STOPPING, such as "container web1 on app1". The result points into `source`. */
 const char *attribute_source_origin(const char *source);
@@ -141,10 +142,10 @@ bool spec_is_silent(const struct instance_spec *d);
 bool spec_has_port_probe(const struct instance_spec *d);
 /* Returns false if there is no port, or the agent checks the instance by UDP, so that TCP may always be refused. */
 bool spec_may_accept_tcp(const struct instance_spec *d);
-const char *attribute_silent_reason(const char *silent); /* Explains a value of SILENT. The text is static. */
 /* Return the parts of a KEEPER that is set. The host belongs to `d`, and the token is `out`. */
 const char *spec_keeper_host(const struct instance_spec *d);
 char *spec_keeper_token(const struct instance_spec *d, char out[KEEPER_MAX + 1]);
+bool keeper_host_is_remote(const char *host); /* A server names its own host, and gives the address of any other. */
 
 /* One value of any attribute, as attribute_add accepts it. The strings point into the spec or into `buffer`. */
 struct attribute_item {

@@ -27,6 +27,7 @@ enum feature {
     FEATURE_LONG_CHECK = FEATURE_LEVEL_1_1,     /* The interval or TTL of a check may exceed a day. */
     FEATURE_VIRTUAL = FEATURE_LEVEL_1_1,        /* The shared settings may have [service NAME] virtual. */
     FEATURE_CREDENTIAL = FEATURE_LEVEL_1_2,     /* Instances and tokens record the token that has written them. */
+    FEATURE_GRADES = FEATURE_LEVEL_1_2,         /* Nodes read the finding of an instance, and choose by grades. */
 };
 
 #endif

@@ -46,7 +46,7 @@ static bool mark_name_failover(struct response *resp, const struct answer_node *
     if (list->owner != NULL)
         return false;
     struct failover_list targets = {.ttl_s = response_ttl_s(resp, list), .apex_len = node->len - node->n_loose};
-    targets.has_failed_here = list->n_failed > 0;
+    targets.has_failed_here = list->n_failed + list->tally.n[GRADE_LAST_RESORT] > 0;
     memcpy(targets.clusters, list->failover, sizeof(targets.clusters));
     return mark_failover(resp, &targets);
 }

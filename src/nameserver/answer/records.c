@@ -141,7 +141,7 @@ static void balance_addresses(const struct rrset_builder *b, struct template_set
 static void add_served_set(struct rrset_builder *b, const struct answer_node *node, uint8_t region, bool is_tcp,
                            struct records_extent *extent)
 {
-    struct member_filter filter = {.states = b->view.list->states, .families = families_of(b->type), .region = region};
+    struct member_filter filter = {.members = b->view.list->served, .families = families_of(b->type), .region = region};
     if (region != 0 && b->type == DNS_A && !region_has_address(&b->view, region, MEMBER_V4))
         filter.region = 0;
     b->policy = choose_policy(b, node, filter);
@@ -152,16 +152,19 @@ static void add_served_set(struct rrset_builder *b, const struct answer_node *no
         balance_addresses(b, set, region);
 }
 
-/* Adds an EDE (RFC 8914) that explains an empty answer, or unhealthy instances served by on_empty or protection. */
-static void add_ede(struct template_source *s, const struct member_list *list, uint32_t n_served)
+/* Adds an EDE (RFC 8914) that explains an empty answer, or one with last resorts or from on_empty or protection. */
+static void add_ede(struct template_source *s, const struct member_list *list, uint32_t n_usable)
 {
     bool is_starting = list->n > 0 && list->n_starting == list->n;
     char *text = (char *)s->ede + EDE_FIXED;
     size_t cap = sizeof(s->ede) - EDE_FIXED;
     int len;
-    if (n_served > 0)
-        len = snprintf(text, cap, "protection mode: %u registered, %u passing, %u served", list->n, list->n_healthy,
-                       n_served);
+    if (n_usable > 0)
+        len = snprintf(text, cap, "protection mode: %u registered, %u passing, %u served", list->n,
+                       list->tally.n[GRADE_UP], n_usable);
+    else if (!member_list_is_empty(list))
+        len = snprintf(text, cap, "last resort: %u registered, 0 passing, %u served", list->n,
+                       list->tally.n[GRADE_LAST_RESORT]);
     else if (is_starting)
         len = snprintf(text, cap, "%u starting", list->n);
     else
@@ -191,13 +194,13 @@ static void fill_service(struct rrset_builder *b, const struct selection *sel, b
     template_source_limit_expiry(s, region_spillover_expiry_ms(&b->view, sel->target_region));
     s->has_records = s->n_rrs > 0 || region_has_address(&b->view, region, MEMBER_ANY_FAMILY);
 
-    uint32_t n_served = member_list_count_served(list);
-    bool is_protected = n_served > list->n_healthy;
-    if (n_served == 0 || is_protected)
-        add_ede(s, list, n_served);
+    uint32_t n_usable = member_list_count_usable(list);
+    bool is_protected = list->protection_end_ms != 0 && n_usable > list->tally.n[GRADE_UP];
+    if (n_usable == 0 || is_protected)
+        add_ede(s, list, n_usable);
     if (is_protected)
         template_source_limit_expiry(s, list->protection_end_ms);
-    s->is_failing_over = n_served == 0 && list->failover[0] != 0;
+    s->is_failing_over = n_usable == 0 && list->failover[0] != 0;
     s->is_nxdomain = is_denied(list, sel->node);
 }
 
@@ -210,12 +213,12 @@ static void fill_peers(struct rrset_builder *b, const struct answer_node *node, 
 {
     const struct member_list *list = b->view.list;
     if (is_member_type(b->type)) {
-        const struct member_filter filter = {.states = MEMBER_ANY_STATE, .families = families_of(b->type)};
+        const struct member_filter filter = {.members = EVERY_MEMBER, .families = families_of(b->type)};
         b->policy = choose_policy(b, node, filter);
         (void)add_sampled_set(b, filter, is_tcp, extent);
     }
     struct member_cursor at = {.list = list};
-    const struct member_filter has_address = {.states = MEMBER_ANY_STATE, .families = MEMBER_ANY_FAMILY};
+    const struct member_filter has_address = {.members = EVERY_MEMBER, .families = MEMBER_ANY_FAMILY};
     b->source->has_records = member_next(&at, has_address) != 0;
     b->source->is_nxdomain = list->n == 0 && is_denied(list, node);
 }
@@ -287,7 +290,7 @@ void records_fill(const struct response *resp, const struct selection *sel, uint
         .view = {.list = list,
                  .regions = resp->snapshot->regions,
                  .client_region = sel->client_region,
-                 .states = list->states},
+                 .served = list->served},
         .type = type,
         .ttl_s = response_ttl_s(resp, list),
     };

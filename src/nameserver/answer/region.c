@@ -60,7 +60,7 @@ void region_select(struct response *resp, struct selection *sel)
 uint32_t region_active_priority(const struct member_view *view, uint8_t region, uint8_t families)
 {
     struct member_cursor at = {.list = view->list};
-    const struct member_filter filter = {.states = view->states, .families = families, .region = region};
+    const struct member_filter filter = {.members = view->served, .families = families, .region = region};
     for (member_slot slot = member_next(&at, filter); slot != 0; slot = member_next(&at, filter)) {
         /* The filter also passes members that have the family only for the clients of another region. */
         struct address_set scratch;
@@ -77,7 +77,7 @@ uint32_t region_active_priority(const struct member_view *view, uint8_t region, 
 static uint64_t earliest_expiry_ms(const struct member_list *list, uint8_t region)
 {
     struct member_cursor at = {.list = list};
-    const struct member_filter filter = {.states = list->states, .families = MEMBER_ANY_FAMILY, .region = region};
+    const struct member_filter filter = {.members = list->served, .families = MEMBER_ANY_FAMILY, .region = region};
     uint64_t earliest_ms = UINT64_MAX;
     for (unsigned n = 0; n < EXPIRY_SCAN_MAX; n++) {
         member_slot slot = member_next(&at, filter);

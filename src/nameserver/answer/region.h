@@ -17,7 +17,7 @@ struct member_view {
     const struct member_list *list;
     const struct regions *regions; /* May be NULL if client_region is 0. */
     uint8_t client_region;
-    uint8_t states; /* The member_flag states that count as served. */
+    struct member_selection served;
 };
 
 /* Returns the member's addresses for the view's clients: those registered for their region, or else those of its host

@@ -99,28 +99,23 @@ static unsigned family_flags(const struct member *m)
     return flags;
 }
 
-/* Returns the member_flag bits for the instance's health. MEMBER_EXPECTED means healthy now or earlier, and
- * MEMBER_OTHER neither healthy nor failed. */
-static unsigned health_flags(const struct instance *i)
+static unsigned health_flag(const struct instance *i)
 {
-    unsigned flags = MEMBER_OTHER;
-    if (instance_is_healthy(i))
-        flags = MEMBER_HEALTHY | MEMBER_EXPECTED;
-    else if (i->is_failed)
-        flags = MEMBER_FAILED;
-    if (i->has_passed)
-        flags |= MEMBER_EXPECTED;
-    if (i->state == STATE_STARTING)
-        flags |= MEMBER_STARTING;
-    return flags;
+    if (instance_grade(i) != GRADE_DOWN)
+        return 1U << instance_grade(i);
+    return i->is_failed ? MEMBER_FAILED : MEMBER_OTHER;
 }
 
 /* Returns the slot for the current state of an instance that has a member. */
 static member_slot slot_for(const struct publisher *p, const struct instance *i)
 {
     const struct member *m = i->publish;
-    uint8_t flags = (uint8_t)(health_flags(i) | family_flags(m));
-    return pub_slot_with_region(p->regions, member_slot_new(m, flags, 0));
+    member_slot slot = member_slot_new(m, (uint8_t)(health_flag(i) | family_flags(m)), 0);
+    if (i->has_passed)
+        slot |= MEMBER_EXPECTED;
+    if (i->state == STATE_STARTING)
+        slot |= MEMBER_STARTING;
+    return pub_slot_with_region(p->regions, slot);
 }
 
 /* ── the member index ── */

@@ -131,8 +131,8 @@ struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_do
  * balanced. */
 static bool is_weighted_in(const struct member_list *list, uint8_t region)
 {
-    const struct member_filter v4 = {.states = list->states, .families = MEMBER_V4, .region = region};
-    const struct member_filter v6 = {.states = list->states, .families = MEMBER_V6, .region = region};
+    const struct member_filter v4 = {.members = list->served, .families = MEMBER_V4, .region = region};
+    const struct member_filter v6 = {.members = list->served, .families = MEMBER_V6, .region = region};
     return member_list_is_weighted(list, v4) || member_list_is_weighted(list, v6);
 }
 

@@ -6,17 +6,25 @@
 #include "nameserver/answer/policy.h"
 #include "nameserver/answer/region.h"
 
-uint8_t pub_served_states(const struct member_list *list, const struct service *s)
+struct served_name pub_served_name(const struct member_list *list, const struct service *s)
 {
-    uint8_t states = MEMBER_HEALTHY;
-    uint32_t n_served = list->n_healthy;
-    if (s->is_protected) {
-        states |= MEMBER_FAILED;
-        n_served += list->n_failed;
-    }
-    if (service_falls_back(s, n_served))
-        return MEMBER_ANY_STATE;
-    return states;
+    if (list == NULL)
+        return served_name_of(s);
+    const struct name_tally tally = member_list_tally(list);
+    const struct name_choice choice = name_choose(&tally);
+    uint32_t n_served = tally.n[choice.worst] + (s->is_protected ? list->n_failed : 0);
+    return (struct served_name){.choice = choice, .is_fallback = service_falls_back(s, n_served)};
+}
+
+struct member_selection pub_served_members(const struct member_list *list, const struct service *s)
+{
+    const struct served_name name = pub_served_name(list, s);
+    if (name.is_fallback)
+        return EVERY_MEMBER;
+    if (s->is_protected)
+        return (struct member_selection){.states = MEMBER_ANY_STATE & ~MEMBER_OTHER};
+    uint8_t up_to_worst = (uint8_t)((2U << name.choice.worst) - 1);
+    return (struct member_selection){.states = up_to_worst, .min_priority = name.choice.min_priority};
 }
 
 /* Returns the types of the address records that the instance's default addresses yield. */
@@ -51,14 +59,14 @@ static struct publish_membership judge(const struct publisher *p, const struct i
 {
     unsigned types = address_types(p, i);
     unsigned active = types;
-    if (list != NULL) {
-        const struct member_view view = {.list = list, .states = pub_served_states(list, i->service)};
-        name.is_fallback = view.states == MEMBER_ANY_STATE;
-        if (!has_standby && policy_omits_standby(service_answer_mode(i->service))) {
-            active = active_types(&view, 0, i, types);
-            /* The clients of its own region receive an instance that only other regions outrank. */
-            name.is_outranked = types != 0 && active_types(&view, pub_region_of(p->regions, i->spec), i, types) == 0;
-        }
+    const struct served_name members = pub_served_name(list, i->service);
+    name.choice = members.choice;
+    name.is_fallback = members.is_fallback;
+    if (list != NULL && !has_standby && policy_omits_standby(service_answer_mode(i->service))) {
+        const struct member_view view = {.list = list, .served = pub_served_members(list, i->service)};
+        active = active_types(&view, 0, i, types);
+        /* The clients of its own region receive an instance that only other regions outrank. */
+        name.is_outranked = types != 0 && active_types(&view, pub_region_of(p->regions, i->spec), i, types) == 0;
     }
     struct publish_membership m = {.reason = instance_reason(i, name)};
     if (served_rules[m.reason].is_in_name && types != 0)
@@ -104,4 +112,28 @@ enum served_reason publish_lookup_reason(const struct publisher *p, const struct
 {
     const struct served_name rules = {.is_hidden = name->is_static, .ignores_health = name->is_id || name->is_peers};
     return judge(p, i, name->at.list, rules, name->is_all || name->is_peers).reason;
+}
+
+bool publish_tag_serves(const struct publisher *p, const struct instance *i, const char *tag)
+{
+    char label[TAG_MAX + 1];
+    const struct pub_name *n = NULL;
+    if (i->service->publish != NULL && strlen(tag) < sizeof(label))
+        n = pub_name_find(p, i->service->publish, NAME_LABEL, tag_fold(tag, label));
+    const struct served_name name = pub_served_name(n != NULL ? pub_latest_list(n) : NULL, i->service);
+    return served_rules[instance_reason(i, name)].is_served;
+}
+
+bool publish_would_choose(const void *publisher, const struct instance *i, enum grade grade)
+{
+    char label[LISTED_LABEL_SIZE];
+    for (size_t name = LISTED_SERVICE + 1; i->publish != NULL && name < listed_count(i->spec); name++) {
+        const struct member_list *list = NULL;
+        if (listed_label(i->spec, name, label))
+            list = listed_members(publisher, i, name, label);
+        member_slot slot = member_find(list, member_key(i->publish));
+        if (slot != 0 && name_would_have(member_list_tally(list), slot_grade(slot), grade, instance_priority(i)))
+            return true;
+    }
+    return false;
 }

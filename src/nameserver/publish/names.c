@@ -176,7 +176,7 @@ static void set_policy(struct member_list *list, const struct service *s)
     list->answer = service_answer_mode(s);
     list->order = policy->order;
     list->is_hidden = s->is_hidden;
-    list->states = pub_served_states(list, s);
+    list->served = pub_served_members(list, s);
     list->protection_end_ms = s->is_protected ? service_protection_end_ms(s) : 0;
 }
 
@@ -198,8 +198,7 @@ static unsigned complete_draft(struct pub_name *n, const struct service *s)
     struct member_list *list = n->draft;
     set_policy(list, s);
     list->owner = owner_of(n, s);
-    bool is_denied =
-        list->owner == NULL && member_list_count_served(list) == 0 && s->policy.on_empty == ON_EMPTY_NXDOMAIN;
+    bool is_denied = list->owner == NULL && member_list_is_empty(list) && s->policy.on_empty == ON_EMPTY_NXDOMAIN;
     /* NXDOMAIN would also deny the instance names and the peers name below a service or tag (RFC 8020). */
     bool has_children = !name_is_port(&n->shared) && list->n > 0;
     list->is_nxdomain = is_denied && !has_children;

@@ -90,6 +90,21 @@ static const struct instance *next(const struct candidates *c, struct member_cur
     return c->only;
 }
 
+/* Returns the choice among the instances that match the request. A tag and a port together have no DNS name. */
+static struct name_choice choose(const struct candidates *c)
+{
+    struct name_tally tally = {.up_priority = UINT16_MAX};
+    struct member_cursor at = begin(c);
+    for (const struct instance *i = next(c, &at); i != NULL; i = next(c, &at)) {
+        if (!matches_request(c, i))
+            continue;
+        name_count(&tally, instance_grade(i), 1);
+        if (instance_grade(i) == GRADE_UP)
+            tally.up_priority = MIN(tally.up_priority, instance_priority(i));
+    }
+    return name_choose(&tally);
+}
+
 /* Counts the instances that match the request, and recomputes the number and the weights of the candidates that have
  * the lowest priority value. The results are stored in `c`. */
 static void collect(struct candidates *c)
@@ -217,6 +232,7 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
     struct candidates c = {.service = s};
     if (!set_filters(p, rq, &c))
         return no_candidates(&c, rq, e);
+    c.rules.choice = choose(&c);
     collect(&c);
     c.rules.is_fallback = service_falls_back(s, c.n);
     if (c.rules.is_fallback)

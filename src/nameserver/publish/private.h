@@ -37,7 +37,7 @@ struct pub_regions { /* The state of a name whose members are, or were, in diffe
     struct list unreported;       /* In publisher->unreported while a spillover report is pending. */
     uint64_t report_ms;
     struct pub_region {
-        uint64_t expected, healthy; /* As in struct spillover_region. */
+        uint64_t expected, up, doubtful; /* Weights, as in struct spillover_region. */
         struct spillover_baseline baseline;
     } by_region[];
 };
@@ -177,8 +177,10 @@ typedef int pub_name_fn(struct publisher *p, struct pub_name *n, member_slot slo
  * `may_create` is set, which can cause ERR_NOMEM, and are skipped otherwise. */
 int pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub_name_fn *each) MUST_CHECK;
 
-/* membership.c: returns the member_flag states that the responses of one of the service's names include. */
-uint8_t pub_served_states(const struct member_list *list, const struct service *s);
+/* membership.c: returns the members that the responses of one of the service's names include. */
+struct member_selection pub_served_members(const struct member_list *list, const struct service *s);
+/* Returns what instance_reason needs to know about the members of that name. `list` may be NULL. */
+struct served_name pub_served_name(const struct member_list *list, const struct service *s);
 
 /* service.c: creates and removes nodes in every domain of the snapshot, so that the name has those that an enum
  * pub_layout requires. Returns 0 or ERR_NOMEM; removal alone cannot fail. */

@@ -173,6 +173,9 @@ struct publish_membership {
 /* Describes the instance in one of its listed names. `label` is the listed_label of `name`. */
 struct publish_membership publish_listed(const struct publisher *p, const struct instance *i, size_t name,
                                          const char *label);
+/* Returns whether the name of one of the instance's tags serves it. If the tag has no name, the service's decides. */
+bool publish_tag_serves(const struct publisher *p, const struct instance *i, const char *tag);
+registry_names_fn publish_would_choose; /* Its `arg` is the publisher. */
 
 /* Turns a lower-case name in this cluster's own subdomain, such as web.dc1.DOMAIN, into web.DOMAIN. Returns false, and
  * changes nothing, for any other name. */

@@ -14,7 +14,7 @@
 #define REPLAN_MS       60000 /* Interval at which a baseline can decay. */
 #define SLOTS_PER_VISIT 8     /* Assigning regions to so many slots takes about as long as one list edit. */
 
-static const struct member_filter any_member = {.states = MEMBER_ANY_STATE};
+static const struct member_filter any_member = {.members.states = MEMBER_ANY_STATE};
 
 /* ── regions of instances ── */
 
@@ -54,13 +54,15 @@ const char *publish_region_of(const struct publisher *p, const struct instance *
 
 /* ── weights ── */
 
-/* Adds `weight` to the region's expected weight, and also to its healthy weight if the member is healthy. A negative
+/* Adds `weight` to the region's expected weight, and also to that of the member's grade. A negative
  * amount is passed modulo 2^64. */
 static void add_to_region(struct pub_region *r, member_slot slot, uint64_t weight)
 {
     r->expected += weight;
-    if ((slot_flags(slot) & MEMBER_HEALTHY) != 0)
-        r->healthy += weight;
+    if (slot_grade(slot) == GRADE_UP)
+        r->up += weight;
+    if (slot_grade(slot) == GRADE_DOUBTFUL)
+        r->doubtful += weight;
 }
 
 /* Adds a member's weight, or subtracts it if `sign` is -1. Weights are multiplied by the number of regions, so that a
@@ -71,7 +73,7 @@ static void add_to_region(struct pub_region *r, member_slot slot, uint64_t weigh
 static void add_weight(struct pub_region *by_region, size_t n, member_slot slot, int sign)
 {
     size_t region = slot_region(slot);
-    if ((slot_flags(slot) & MEMBER_EXPECTED) == 0 || region > n)
+    if ((slot & MEMBER_EXPECTED) == 0 || region > n)
         return;
     uint64_t weight = (uint64_t)(sign * slot_member(slot)->spec->weight);
     if (region != 0) {
@@ -113,7 +115,7 @@ member_slot pub_slot_with_region(const void *regions, member_slot slot)
     uint8_t flags = slot_flags(slot) & (uint8_t)~MEMBER_REGIONAL;
     if (region != 0 || spec_extra(m->spec)->n_addresses > 0)
         flags |= MEMBER_REGIONAL;
-    return member_slot_new(m, flags, region);
+    return member_slot_new(m, flags, region) | (slot & MEMBER_ANY_MARK);
 }
 
 int pub_regions_assign(struct publisher *p, struct pub_name *n)
@@ -122,7 +124,7 @@ int pub_regions_assign(struct publisher *p, struct pub_name *n)
         return ERR_NOMEM;
     for (size_t k = 0; n->regions != NULL && k < p->regions->n; k++) {
         n->regions->by_region[k].expected = 0;
-        n->regions->by_region[k].healthy = 0;
+        n->regions->by_region[k].up = n->regions->by_region[k].doubtful = 0;
     }
     struct member_cursor at = {.list = n->draft};
     for (member_slot slot = member_next(&at, any_member); slot != 0; slot = member_next(&at, any_member))
@@ -142,9 +144,13 @@ void pub_regions_weigh(const struct publisher *p, const struct pub_name *n, stru
         memset(counted, 0, p->regions->n * sizeof(counted[0]));
         add_weights(counted, p->regions->n, pub_latest_list(n));
     }
-    for (size_t k = 0; k < p->regions->n; k++)
-        regions[k] = (struct spillover_region){by_region[k].expected, by_region[k].healthy,
-                                               p->regions->list[k].fallback, p->regions->list[k].n_fallback};
+    const struct member_list *list = pub_latest_list(n);
+    bool has_doubtful = list != NULL && name_choose(&list->tally).worst == GRADE_DOUBTFUL;
+    for (size_t k = 0; k < p->regions->n; k++) {
+        uint64_t healthy = by_region[k].up + (has_doubtful ? by_region[k].doubtful : 0);
+        regions[k] = (struct spillover_region){by_region[k].expected, healthy, p->regions->list[k].fallback,
+                                               p->regions->list[k].n_fallback};
+    }
 }
 
 /* A callback for pub_member_names that subtracts a deregistered member's weight from the baseline (normal weight) of

@@ -175,22 +175,25 @@ static bool search_instance(struct search *s, const struct instance *i)
 
 /* Which of a name's instances its responses have. */
 struct instance_filter {
+    struct served_name name;
     bool has_any_state, has_standby;
 };
 
 /* Returns true if the slot's instance is served, or would be if its host name had an address. */
-static bool is_in_service(member_slot slot)
+static bool is_in_service(member_slot slot, struct served_name name)
 {
     bool has_address = (slot_flags(slot) & MEMBER_ANY_FAMILY) != 0;
     if (has_address && (slot_flags(slot) & MEMBER_OTHER) != 0) /* Saves reading the instance. */
         return false;
     const struct instance *i = slot_member(slot)->instance;
-    return instance_state_is_served(i->state) || instance_is_served(i);
+    if (i->is_unresolved && instance_state_is_healthy(i->state))
+        return true;
+    return served_rules[instance_reason(i, name)].is_served;
 }
 
 static bool search_list(struct search *s, const struct member_list *list, struct instance_filter filter)
 {
-    const struct member_filter every = {.states = MEMBER_ANY_STATE};
+    const struct member_filter every = {.members = EVERY_MEMBER};
     struct member_cursor at = {.list = list};
     bool has_address = false;
     uint16_t active_priority = 0;
@@ -200,7 +203,7 @@ static bool search_list(struct search *s, const struct member_list *list, struct
             fail_at_limit(s, TOO_MANY);
             break;
         }
-        if (!filter.has_any_state && !is_in_service(slot))
+        if (!filter.has_any_state && !is_in_service(slot, filter.name))
             continue;
         const struct member *m = slot_member(slot);
         if (!has_address)
@@ -228,6 +231,7 @@ static bool search_members(struct search *s, const struct answer_node *node)
         return search_instance(s, list->owner->instance);
 
     struct instance_filter filter = {
+        .name = pub_served_name(list, service),
         .has_any_state = node_has_role(node, NODE_PEERS),
         .has_standby = node_has_role(node, NODE_COMPLETE) || !policy_omits_standby(service_answer_mode(service)),
     };

@@ -151,8 +151,7 @@ static int add_instance(struct virtual_search *s, const struct instance *i)
 static int collect(struct virtual_search *s, const struct pub_name *name, uint32_t *n_unusable)
 {
     struct member_cursor at = {.list = pub_latest_list(name)};
-    const struct served_name rules = {.is_fallback =
-                                          pub_served_states(at.list, pub_head(name)->service) == MEMBER_ANY_STATE};
+    const struct served_name rules = pub_served_name(at.list, pub_head(name)->service);
     for (const struct instance *i = member_next_instance(&at); i != NULL; i = member_next_instance(&at)) {
         if (!served_rules[instance_reason(i, rules)].is_in_name)
             continue;

@@ -170,7 +170,7 @@ static const struct option dns_options[] = {
              "(weighted random), or fixed (the same order every time)."},
     {"dns", "on_empty", &option_choice, AT(dns.policy.on_empty), .value = "nodata", .words = on_empty_words,
      .sharing = OPTION_SHARED,
-     .help = "Response for a service that has no healthy instance: nodata (NOERROR without records), nxdomain, or all "
+     .help = "Response for a service that serves no instance: nodata (NOERROR without records), nxdomain, or all "
              "(every registered instance, regardless of its state). "
              "While a service or tag has instances, nxdomain applies only to its SRV aliases and named ports, because "
              "its peers name exists below it. "
@@ -301,7 +301,7 @@ static const struct option service_options[] = {
      .sharing = OPTION_SHARED,
      .help = "Order of this service's instances in a response, for load balancing. Overrides [dns] order."},
     {"service", "on_empty", &option_choice, SERVICE_AT(policy.on_empty), .sample = "all", .words = on_empty_words,
-     .sharing = OPTION_SHARED, .help = "Response when this service has no healthy instance. Overrides [dns] on_empty."},
+     .sharing = OPTION_SHARED, .help = "Response when this service serves no instance. Overrides [dns] on_empty."},
     {"service", "failover", &option_clusters, SERVICE_AT(failover), .sharing = OPTION_SHARED,
      .help = "Domains of other clusters to query when this service has no healthy instance. An empty value disables "
              "failover for this service. Overrides [dns] failover."},

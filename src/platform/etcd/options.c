@@ -153,8 +153,8 @@ static const struct option options[] = {
      .sharing = OPTION_SHARED,
      .help = "Time for which a node must be without an etcd session and unreachable for its peers before its "
              "host-bound instances turn critical. It should cover a restart. "
-             "If the host does not even refuse connections, the instances that their services can spare leave DNS "
-             "after about 6 seconds instead."},
+             "If the host does not even refuse connections, its instances are doubtful after about 6 seconds, and "
+             "leave the names that have enough others."},
     {"etcd", "snapshot_max_age", &option_duration, AT(snapshot_max_age_ms), .value = "1d", .dev_value = "0",
      .max = 30 * DAY, .is_fixed = true,
      .help = "Maximum age of the local snapshot from which this node answers DNS queries if it starts while etcd is "

@@ -96,13 +96,23 @@ const struct instance *publish_lookup_next(struct publish_lookup *lookup)
 enum served_reason publish_lookup_reason(const struct publisher *p, const struct publish_lookup *name,
                                          const struct instance *i)
 {
-    return instance_reason(i, (struct served_name){0});
+    return instance_reason(i, served_name_of(i->service));
+}
+
+bool publish_tag_serves(const struct publisher *p, const struct instance *i, const char *tag)
+{
+    return instance_is_served(i);
+}
+
+bool publish_would_choose(const void *publisher, const struct instance *i, enum grade grade)
+{
+    return false;
 }
 
 struct publish_membership publish_listed(const struct publisher *p, const struct instance *i, size_t name,
                                          const char *label)
 {
-    return (struct publish_membership){.reason = instance_reason(i, (struct served_name){0})};
+    return (struct publish_membership){.reason = instance_reason(i, served_name_of(i->service))};
 }
 
 /* The stub publisher has no regions configured. */
@@ -149,7 +159,7 @@ int publish_pick(struct publisher *p, const struct pick_request *wanted, struct 
         return err_set(e, ERR_NOTFOUND, "unknown service \"%s\"", wanted->service);
     for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next) {
         const struct instance *i = CONTAINER_OF(at, struct instance, link);
-        if (!instance_state_is_served(i->state) ||
+        if (!instance_state_is_healthy(i->state) ||
             (wanted->tag != NULL && (i->spec->n_tags == 0 || strcmp(wanted->tag, i->spec->more->tags[0]) != 0)))
             continue;
         *out = (struct publish_pick){.instance = i,

@@ -9,6 +9,7 @@
 
 #include "base/duration.h"
 #include "base/must.h"
+#include "base/text/cstr.h"
 #include "tests/lib/c/heap.h"
 #include "tests/lib/c/sample_result.h"
 
@@ -116,6 +117,8 @@ static void print_change(struct registry_fixture *w, const struct effect *x)
                    instance_state_name(x->u.change.new_state));
     else if (x->u.change.kind == CHANGE_POLICY)
         buf_printf(&w->out, "%s", x->u.change.service->is_hidden ? " hidden" : "");
+    if (x->u.change.instance != NULL && finding_is_notable(x->u.change.instance->finding))
+        buf_printf(&w->out, " (%s)", finding_rules[x->u.change.instance->finding].name);
     char tags[CHECK_TAGS_SIZE];
     if (d != NULL && d->n_check_tags > 0)
         buf_printf(&w->out, " [%s]", spec_check_tags(d, tags));
@@ -365,6 +368,7 @@ static void do_restore(struct registry_fixture *w, const struct words *a)
                                .id = a->at[2],
                                .spec = d,
                                .state = (uint8_t)script_state(script_option(a, "state", 0)),
+                               .finding = (uint8_t)finding_parse(cstr_or_empty(script_option(a, "finding", 0))),
                                .drains = script_option(a, "draining", 0) != NULL,
                                .downtime_ms = downtime != NULL ? script_ms(downtime) : UINT64_MAX,
                                .hold_ms = hold != NULL ? script_ms(hold) : 0};
@@ -383,6 +387,7 @@ static void do_restore_health(struct registry_fixture *w, const struct words *a)
                                  .is_saved_health = true,
                                  .check_tags = tags != NULL ? tags : "",
                                  .state = (uint8_t)script_state(script_option(a, "state", 0)),
+                                 .finding = (uint8_t)finding_parse(cstr_or_empty(script_option(a, "finding", 0))),
                                  .drains = script_option(a, "draining", 0) != NULL,
                                  .downtime_ms = script_ms(script_option(a, "away", 0))};
     int rc = registry_restore_health(w->registry, &saved, w->now_ms, &w->effects);
@@ -716,7 +721,7 @@ void registry_fixture_dump(const struct registry_fixture *w, struct buf *out)
     const struct service *s = NULL;
     while ((s = registry_each(w->registry, s)) != NULL) {
         buf_printf(out, "             %s: %u registered, %u served, %u starting%s%s", s->name, s->n_registered,
-                   s->n_served, s->by_state[STATE_STARTING], s->is_configured ? ", configured" : "",
+                   s->n_healthy, s->by_state[STATE_STARTING], s->is_configured ? ", configured" : "",
                    s->is_hidden ? ", hidden" : "");
         if (s->is_protected)
             buf_printf(out, ", %u failed, guarded until %" PRIu64 ".%03" PRIu64, s->n_failed,

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/must.h"
+#include "base/text/cstr.h"
 
 #define OWNER_LEASE_MS 30000 /* Lease duration that another node reports for a proxied renewal. */
 
@@ -91,6 +92,7 @@ static void do_replicate(struct registry_fixture *w, const struct words *a)
                                .id = a->at[2],
                                .spec = is_instance ? script_spec(w, a) : NULL,
                                .state = (uint8_t)script_state(script_option(a, "state", 0)),
+                               .finding = (uint8_t)finding_parse(cstr_or_empty(script_option(a, "finding", 0))),
                                .drains = script_option(a, "draining", 0) != NULL,
                                .hold_ms = hold != NULL ? script_ms(hold) : 0,
                                .owner = find_owner(w, script_option(a, "owner", 0)),

@@ -40,7 +40,7 @@ def test_the_last_node_follows_the_reports(cluster, start_agent, tmp_path):
 
 
 def test_only_the_instances_of_a_dead_host_leave(cluster, start_agent, tmp_path):
-    """The live clients know one node, or all. At the end, most clients are silent, and everything is served."""
+    """The live clients know one node, or all. Names that have nothing else keep their last resorts."""
     c = cluster(nodes=3)
 
     def agent(servers, address, *services):
@@ -61,18 +61,17 @@ def test_only_the_instances_of_a_dead_host_leave(cluster, start_agent, tmp_path)
         dead = [agent(c.nodes, "127.0.0.2", {"name": "db", "port": 80, "tags": ["primary"]},
                       {"name": "pair", "port": 80}, {"name": "pair", "id": "b", "address": "127.0.0.9", "port": 80}),
                 run("127.0.0.2")]
-        live = [agent(c.nodes, "127.0.0.3", {"name": "db", "port": 80}), agent(c[1], "127.0.0.4"), run("127.0.0.3")]
+        agent(c.nodes, "127.0.0.3", {"name": "db", "port": 80})
+        agent(c[1], "127.0.0.4")
+        run("127.0.0.3")
         wait_until(lambda: is_served("web", 2, 3, 4) and is_served("run", 2, 3) and is_served("pair", 2, 9))
         kill_etcd(c)
         for client in dead:
             client.signal(signal.SIGSTOP)
         wait_until(lambda: is_served("web", 3, 4) and is_served("run", 3), 30, "the dead host has left")
-        # The last instances of a name stay until their leases end, which is less than 3 s later.
-        assert is_served("db", 2, 3) and [len(served(node, "pair")) for node in c.nodes] == [1, 1, 1]
+        wait_until(lambda: is_served("db", 3))
+        assert is_served("pair", 2, 9) and c[0].query_records(c[0].name("primary", "db"), "A") == ["127.0.0.2"]
         stays(lambda: is_served("web", 3, 4) and is_served("run", 3), 2)
-
-        live[0].signal(signal.SIGSTOP)
-        wait_until(lambda: is_served("web", 2, 3, 4) and is_served("run", 2, 3), 30, "silence no longer counts")
 
 
 def test_a_dead_host_stays_out_at_a_node_whose_peer_regains_etcd_first(cluster, start_agent, tmp_path):

@@ -1,6 +1,7 @@
 """A working instance stays in DNS while its client cannot reach the server. The drill covers the default timing."""
 
 import contextlib
+import re
 import signal
 import socket
 
@@ -95,23 +96,25 @@ def test_a_blocked_port_removes_no_working_instance(site):
 
     wait_until(lambda: is_all_served() and site.serves(chosen=[C]))
     unblock = site.block(A, B, C)
-    stays(is_all_served, LEASE_S + 2)
-    wait_until(lambda: site.serves(chosen=[]))
+    stays(lambda: site.serves(portless=[C]) and site.resolves("primary.web") == [A] and site.resolves("web"),
+          LEASE_S + 2)
+    wait_until(lambda: site.serves(chosen=[]) and is_all_served())  # Clients fall silent up to 2.5 s apart.
     wait_until(lambda: site.alerts().keys() == {"registration", f"host {A}", f"host {B}", f"host {C}"})
     assert " of 3 hosts" in site.alerts()["registration"]["reason"]  # The alert may begin with the second.
     assert "blocked registration port" in site.alerts()["registration"]["reason"]
     assert "3 silent" in site.cli("ls")
     for command in "ls", "explain":
-        assert "its client is silent; it stays while its checks pass" in site.cli(command, "web")
-    assert "its client is silent; it stays if its port is open" in site.cli("ls", "web")
-    assert "it stays because its port is open and most hosts are silent" in site.cli("explain", "web")
+        assert "its client is silent, so only its port can speak for it" in site.cli(command, "web")
+    assert re.search(r"passing +agent:\S+ .*\(reported \d+s ago\)", site.cli("ls", "web"))
+    assert "critical, served as last resort" in site.cli("ls", "portless")
+    assert re.search(r"cannot probe it; its client was last heard \d+s ago", site.cli("explain", "portless"))
 
     site.server.restart()
     stays(is_all_served, LEASE_S + 2)
     backends[B].close()
-    wait_until(lambda: site.serves(web=[A, C]))
+    wait_until(lambda: B not in site.resolves("web"))
     site.listen(B, 80)
-    stays(lambda: site.serves(web=[A, C]), 2, "only its client brings an instance back")
+    wait_until(is_all_served, what="a backend that restarts comes back")
 
     unblock()
     wait_until(lambda: is_all_served() and not site.alerts() and "silent" not in site.cli("ls", "web"))
@@ -125,7 +128,8 @@ def test_a_firewall_that_rejects_everything_removes_no_working_instance(site):
     wait_until(lambda: site.serves(web=[A, B]))
     for address in A, B:
         add_rule(site.hosts[address], f"ip saddr {SERVER} meta l4proto tcp reject", "input")
-    stays(lambda: site.serves(web=[A, B]), LEASE_S + 4)
+    stays(lambda: site.resolves("web"), LEASE_S + 2)
+    stays(lambda: site.serves(web=[A, B]), 4)
 
 
 @pytest.mark.extended
@@ -154,7 +158,7 @@ def test_one_silent_host_keeps_only_what_is_needed(site):
     wait_until(lambda: site.serves(web=[B], local=[]))
     stays(lambda: site.serves(sole=[A], reused=[A]), 2)
     assert site.alerts().keys() == {f"host {A}"}
-    assert "it stays because its port is open and it cannot be spared" in site.cli("explain", "sole")
+    assert "only its port can speak for it" in site.cli("explain", "sole")
     own.setblocking(False)
     pytest.raises(BlockingIOError, own.accept)
 

@@ -169,7 +169,7 @@ def test_registrations_and_state_changes_are_logged(server):
     s.call("REPORT", "web", "one", "PASSING", "all good")
     s.call("DRAIN", "web", "one")
     line, = s.wait_log("event=state service=web id=one old=passing new=draining")
-    assert " reason=DRAIN token=" in line  # not the check output
+    assert " reason=DRAIN grade=down token=" in line  # not the check output
     s.call("DRAIN", "web", "one", "OFF")
     line, = s.wait_log("event=state service=web id=one old=draining new=passing")
     assert ' reason="DRAIN OFF" token=' in line

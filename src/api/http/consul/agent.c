@@ -98,7 +98,7 @@ static void list_checks(struct http_call *call, struct json *j, struct instance 
     struct consul_check check;
     if (!http_is_on_agent(call->server, i))
         return;
-    for (uint16_t k = 0; consul_check_at(i, k, &check); k++) {
+    for (uint16_t k = 0; consul_check_at(i, consul_own_status(i), k, &check); k++) {
         struct http_mark mark = http_filter_mark(j);
         consul_write_check(j, check.id, call, i, &check, 0);
         consul_keep_if_matching(call, j, &mark);
@@ -126,10 +126,10 @@ static void write_health_entry(struct json *j, const struct http_call *call, con
 {
     struct consul_check check;
     json_open(j, NULL, '{');
-    json_text(j, "AggregatedStatus", consul_status(consul_instance_status(i)));
+    json_text(j, "AggregatedStatus", consul_status(consul_own_status(i)));
     write_service(call, j, "Service", i);
     json_open(j, "Checks", '[');
-    for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
+    for (uint16_t k = 0; consul_check_at(i, consul_own_status(i), k, &check); k++)
         consul_write_check(j, NULL, call, i, &check, 0);
     json_close(j, ']');
     json_close(j, '}');
@@ -184,7 +184,7 @@ static enum check_status worst_status_on_agent(const struct http_server *server,
 {
     enum check_status worst = CHECK_NONE;
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
-        enum check_status status = consul_instance_status(i);
+        enum check_status status = consul_own_status(i);
         if (status > worst && http_is_on_agent(server, i))
             worst = status;
     }
@@ -218,7 +218,7 @@ enum http_outcome consul_agent_health_id(struct http_call *call)
     if (!http_is_allowed(call, RIGHT_READ, i->service->name))
         return consul_deny(call);
     struct json j;
-    if (health_begin(call, consul_instance_status(i), &j))
+    if (health_begin(call, consul_own_status(i), &j))
         write_health_entry(&j, call, i);
     return HTTP_RESPONDED;
 }

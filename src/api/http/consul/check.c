@@ -1,6 +1,6 @@
 /* Presents health checks in Consul's format. Consul clients derive health from checks alone. Any other reason for
  * excluding an instance from DNS (draining, flap suppression, lease expiry) therefore appears as an extra critical
- * check. */
+ * check, and the failing check of an instance that is still served appears as passing. */
 #include "api/http/consul/consul.h"
 #include "control/notify/alerts.h"
 
@@ -9,9 +9,9 @@
 #include "base/minmax.h"
 #include "base/text/cstr.h"
 
-/* Returns the status to show for check `k`. One without a result takes the instance's status. One that only controls a
- * tag always passes, because clients would otherwise drop every instance that lacks the tag. */
-static enum check_status status_at(const struct instance *i, uint16_t k)
+/* Returns the status to show for check `k`. One without a result takes `overall`, that of the instance. One that only
+ * controls a tag always passes, because clients would otherwise drop every instance that lacks the tag. */
+static enum check_status status_at(const struct instance *i, uint16_t k, enum check_status overall)
 {
     if (http_check_spec(i, k)->has_tag)
         return CHECK_PASSING;
@@ -20,9 +20,7 @@ static enum check_status status_at(const struct instance *i, uint16_t k)
         status = i->checks->states[k].status;
     else /* This node does not run the check. A catalog check has its status in the metadata. */
         status = spec_external_status(i->spec, k);
-    if (status == CHECK_NONE)
-        return consul_instance_status(i);
-    return status;
+    return status == CHECK_NONE ? overall : MIN(status, overall);
 }
 
 /* Returns the output of check `k`: that of its last run here, else the one that catalog/register stored, else "". */
@@ -50,7 +48,7 @@ static const char *consul_type_name(enum check_type type)
 }
 
 /* Describes the instance's configured check `k`, as opposed to a synthetic one. `out` borrows from the instance. */
-static void fill_real(const struct instance *i, uint16_t k, struct consul_check *out)
+static void fill_real(const struct instance *i, uint16_t k, enum check_status overall, struct consul_check *out)
 {
     const char *name = spec_check_meta(i->spec, META_CHECKNAME, k);
     const char *notes = spec_check_meta(i->spec, META_NOTES, k);
@@ -59,7 +57,7 @@ static void fill_real(const struct instance *i, uint16_t k, struct consul_check 
         CSTR_COPY(out->name, name);
     else
         snprintf(out->name, sizeof(out->name), "Service '%s' check", i->service->name);
-    out->status = status_at(i, k);
+    out->status = status_at(i, k, overall);
     out->output = output_at(i, k);
     out->public_len = k < instance_n_checks(i) ? i->checks->states[k].public_len : 0;
     out->is_remote = k >= instance_n_checks(i) && spec_external_status(i->spec, k) == CHECK_NONE;
@@ -87,31 +85,31 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
         out->notes = instance_drain_reason(i);
     out->is_remote = false;
     out->status = CHECK_CRITICAL;
-    out->output = instance_state_name(i->state);
+    out->output = i->finding == FINDING_SILENT ? finding_rules[i->finding].text : instance_state_name(i->state);
     out->public_len = strlen(out->output);
 }
 
 /* Returns true if the instance is drained, or if its status is worse than that of all its real checks. */
-static bool needs_synthetic_check(const struct instance *i)
+static bool needs_synthetic_check(const struct instance *i, enum check_status overall)
 {
     if (i->drains != 0 || i->is_host_drained)
         return true;
     enum check_status worst = CHECK_PASSING;
     for (uint16_t k = 0; k < http_n_checks(i); k++) {
-        enum check_status status = status_at(i, k);
+        enum check_status status = status_at(i, k, overall);
         worst = MAX(worst, status);
     }
-    return consul_instance_status(i) > worst;
+    return overall > worst;
 }
 
-bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *out)
+bool consul_check_at(const struct instance *i, enum check_status overall, uint16_t k, struct consul_check *out)
 {
     uint16_t n_real = http_n_checks(i);
     if (k < n_real) {
-        fill_real(i, k, out);
+        fill_real(i, k, overall, out);
         return true;
     }
-    if (k == n_real && needs_synthetic_check(i)) {
+    if (k == n_real && needs_synthetic_check(i, overall)) {
         fill_synthetic(i, out);
         return true;
     }

@@ -31,8 +31,10 @@ bool consul_is_in_pass(const struct http_call *call, const struct instance *i);
  * mode ends, because that reduces the served instances without a new revision. */
 uint64_t consul_index(const struct http_server *s, const struct service *service);
 const char *consul_status(enum check_status status); /* "passing", "warning" or "critical" */
-/* Maps the instance's state to passing, warning or critical. */
-enum check_status consul_instance_status(const struct instance *i);
+/* Returns CHECK_CRITICAL exactly if the name lacks the instance. That is the name of ?tag, or else the service's. */
+enum check_status consul_served_status(const struct http_call *call, const struct instance *i);
+/* Returns the status that the instance's state implies. The agent's endpoints, which are about no name, show this. */
+enum check_status consul_own_status(const struct instance *i);
 
 /* Returns true if `wanted` is the node's name, in any letter case, or its ID. */
 bool consul_names_node(const char *wanted, const char *node_name);
@@ -102,8 +104,9 @@ struct consul_check {
     size_t public_len; /* of `output`; see struct check_output */
     bool is_remote;    /* Another node runs the check, so this one has no output. */
 };
-/* Gets check `k` (zero-based), including a synthetic one for states such as draining. Returns false past the end. */
-bool consul_check_at(const struct instance *i, uint16_t k, struct consul_check *out);
+/* Gets check `k` (zero-based), including a synthetic one for states such as draining. Its status is no worse than
+ * `overall`, and some check has that status. Returns false past the end. */
+bool consul_check_at(const struct instance *i, enum check_status overall, uint16_t k, struct consul_check *out);
 /* Writes a check object. `key` is its member name, or NULL inside an array. A client that may not write the service
  * sees only the public part of the output. */
 void consul_write_check(struct json *j, const char *key, const struct http_call *call, const struct instance *i,

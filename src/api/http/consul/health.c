@@ -5,20 +5,12 @@
 
 /* ── the instances of a service ── */
 
-/* For ?passing: returns true for a passing instance, even if its host name has no address, as Consul does, and for
- * one that is served although the server's probes fail: by protection mode, or because its client is silent. */
-static bool is_passing(const struct instance *i)
-{
-    bool is_in_doubt = i->is_silent && i->state == STATE_WARNING;
-    return i->state == STATE_PASSING || is_in_doubt || instance_reason(i, (struct served_name){0}) == REASON_PROTECTED;
-}
-
 /* Applies ?passing, ?tag, ?node-meta and ?near. */
 static bool is_selected(const struct http_call *call, const struct instance *i)
 {
     const char *passing = http_param(call, "passing");
     bool must_pass = passing != NULL && http_parse_bool(passing) != 0; /* An empty value means true. */
-    if (must_pass && !is_passing(i))
+    if (must_pass && consul_served_status(call, i) != CHECK_PASSING)
         return false;
     return consul_has_tags(call, i) && consul_has_node_meta(call, i) && consul_is_in_pass(call, i);
 }
@@ -40,7 +32,7 @@ static void write_entry(struct http_call *call, struct json *j, struct instance 
         consul_write_node_check(j, consul_node_name(call->server, i), is_owner_down && i->state == STATE_CRITICAL);
     }
     struct consul_check check;
-    for (uint16_t k = 0; consul_check_at(i, k, &check); k++)
+    for (uint16_t k = 0; consul_check_at(i, consul_served_status(call, i), k, &check); k++)
         consul_write_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
     json_close(j, ']');
     json_close(j, '}');
@@ -68,7 +60,7 @@ static bool matches_state(const char *state, enum check_status status)
 static void write_checks(struct http_call *call, struct json *j, struct instance *i, const char *state)
 {
     struct consul_check check;
-    for (uint16_t k = 0; consul_check_at(i, k, &check); k++) {
+    for (uint16_t k = 0; consul_check_at(i, consul_served_status(call, i), k, &check); k++) {
         if (!matches_state(state, check.status))
             continue;
         struct http_mark mark = http_filter_mark(j);

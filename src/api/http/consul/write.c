@@ -115,13 +115,25 @@ const char *consul_status(enum check_status status)
     return "critical";
 }
 
-enum check_status consul_instance_status(const struct instance *i)
+static enum check_status status_if(const struct instance *i, bool is_usable)
 {
-    if (i->state == STATE_PASSING)
-        return CHECK_PASSING;
-    if (i->state == STATE_WARNING)
-        return CHECK_WARNING;
-    return CHECK_CRITICAL;
+    if (!is_usable)
+        return CHECK_CRITICAL;
+    return i->state == STATE_WARNING ? CHECK_WARNING : CHECK_PASSING;
+}
+
+enum check_status consul_own_status(const struct instance *i)
+{
+    return status_if(i, instance_state_is_healthy(i->state));
+}
+
+enum check_status consul_served_status(const struct http_call *call, const struct instance *i)
+{
+    if (instance_grade(i) == GRADE_UP || i->is_unresolved) /* Consul does not care whether a host name resolves. */
+        return consul_own_status(i);
+    const char *tag = http_param(call, "tag");
+    return status_if(i,
+                     tag != NULL ? publish_tag_serves(call->server->deps->publisher, i, tag) : instance_is_served(i));
 }
 
 /* ── nodes ── */

@@ -134,7 +134,7 @@ struct discovery {
 
 static const char *envoy_health(const struct instance *i)
 {
-    enum served_reason reason = instance_reason(i, (struct served_name){0});
+    enum served_reason reason = instance_reason(i, served_name_of(i->service));
     if (served_rules[reason].is_served)
         return reason == REASON_WARNING ? "DEGRADED" : "HEALTHY";
     if (reason == REASON_DRAINING || reason == REASON_MAINTENANCE)

@@ -105,9 +105,9 @@ static void collect_services(const struct http_call *call)
     for (const struct service *s = registry_each(v.registry, NULL); s != NULL; s = registry_each(v.registry, s)) {
         if (!http_is_allowed(call, RIGHT_READ, s->name))
             continue;
-        if (s->n_served == 0)
+        if (s->n_healthy == 0)
             add_candidate(&down, s->name, s);
-        else if (s->n_served < s->n_registered)
+        else if (s->n_healthy < s->n_registered)
             add_candidate(&degraded, s->name, s);
         else
             add_name(&healthy, s->name);

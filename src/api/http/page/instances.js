@@ -74,17 +74,20 @@ function check_summary(c, {tags, state, owner}) {
   if (c.tag && tags.includes(c.tag)) return {state: "passing", word: `tagged ${c.tag}`}
   if (c.tag) return {state: "none", word: `not tagged ${c.tag}`}
   if (c.status === "none" && state !== "starting" && owner) return {state: "none", word: `checked by ${owner}`}
+  if (c.failure && c.status !== "critical") return {state: "warning", word: "failing"}
   return {state: c.status, word: c.status === "none" ? "no result yet" : c.status}
 }
 
 function check_line(c, i) {
   const {state, word} = check_summary(c, i)
-  return h("p", {"data-state": state}, h("code", {}, c.check.split(" ")[0]), " ", h("span", {class: "word"}, word),
+  const is_old = "silent_ms" in i && c.check.startsWith("agent:")
+  return h("p", {"data-state": state}, h("code", {}, c.check.split(" ")[0]), " ", h("span", {class: "word"}, is_old ? `${word} ${duration(i.silent_ms)} ago` : word),
            c.output ? h("span", {class: "output"}, c.output) : null)
 }
 
 // The checks do not show a missed renewal, or the results of another node.
 function cause_lines(i) {
+  if (i.finding) return [h("p", {"data-state": i.state === "critical" ? "critical" : "warning"}, h("span", {class: "output"}, `${i.grade.replace("_", " ")}: ${i.finding_text}`))]
   const is_explained = i.checks.some((c) => c.status === "critical" && !c.tag)
   return i.cause && !is_explained ? [h("p", {"data-state": "critical"}, h("span", {class: "output"}, i.cause))] : []
 }
@@ -120,7 +123,7 @@ const weight = (i) => i.override_weight ?? i.weight ?? 1
 const priority = (i) => i.override_priority ?? i.priority ?? 0
 const meta_text = (i) => Object.entries(i.meta ?? {}).map(([key, value]) => `${key}=${value}`).join(" ")
 
-const is_active = (i) => ["passing", "warning", "protected"].includes(i.reason)
+const is_active = (i) => ["passing", "warning", "protected", "doubtful", "last_resort"].includes(i.reason)
 
 // Sets `share` on the active instances, which divide the traffic by weight. Regions are separate pools, which the
 // instances without a region all belong to.
@@ -142,7 +145,7 @@ function share_text(i) {
 }
 
 function fill(row, i) {
-  const digest = (x) => JSON.stringify([x.tags, x.state, x.owner, x.cause, x.checks.map((c) => [c.check, c.status, c.output])])
+  const digest = (x) => JSON.stringify([x.tags, x.state, x.owner, x.cause, x.finding, x.silent_ms, x.checks.map((c) => [c.check, c.status, c.failure, c.output])])
   const has_changed = !row.instance || digest(row.instance) !== digest(i)
   row.instance = i
   const is_unresolved = i.reason === "unresolved"

@@ -26,9 +26,8 @@ function issues(s) {
   return [`${number(s.served)} of ${number(s.registered)} served`, ...states].join(", ")
 }
 
-// As in the metrics, a service is down if it serves no instance.
 function headline(unhealthy) {
-  const down = unhealthy.filter((s) => s.served === 0).length
+  const down = unhealthy.filter((s) => health(s) === "critical").length
   const degraded = unhealthy.length - down
   if (services.size === 0) return "No services are registered"
   if (unhealthy.length === 0) return "All services are healthy"

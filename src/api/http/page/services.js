@@ -16,12 +16,13 @@ const rows = new Map()
 
 // Returns the overall health of a service, which determines its status indicator.
 export function health(s) {
-  if (s.served === 0) return "critical"
-  if (s.served < s.registered) return "partial"
+  const healthy = (s.states.passing ?? 0) + (s.states.warning ?? 0) // critical instances may be served too
+  if (s.served === 0 || healthy === 0) return "critical"
+  if (Math.min(s.served, healthy) < s.registered) return "partial"
   return s.states.warning ? "warning" : "passing"
 }
 
-const labels = {critical: "down: no instances served", partial: "degraded: some instances not served",
+const labels = {critical: "down: no healthy instance", partial: "degraded: some instances failing or not served",
   warning: "degraded: some instances have warnings", passing: "all instances healthy"}
 
 function fill(row, s, i) {

@@ -55,7 +55,8 @@ static void log_state(const struct effect *x, struct actor by)
     char reason[CHECKS_REASON_MAX];
     log_event(LOG_LEVEL_INFO, change_kind_name(CHANGE_STATE), "service", x->u.change.service->name, "id",
               x->u.change.new_spec->id, "old", instance_state_name(x->u.change.old_state), "new",
-              instance_state_name(x->u.change.new_state), "reason", state_reason(x, reason), ACTOR_LOG(by), NULL);
+              instance_state_name(x->u.change.new_state), "reason", state_reason(x, reason), "grade",
+              grade_name(instance_grade(x->u.change.instance)), ACTOR_LOG(by), NULL);
 }
 
 /* Logs a change of the tags that come from passing checks, and also the change of state if there is one. */
@@ -85,10 +86,10 @@ static void log_policy(const struct effect *x)
  * protect_threshold (a percentage), or protect_time elapsed. */
 static const char *protection_end_reason(const struct service *s)
 {
-    uint64_t all = (uint64_t)s->n_served + s->n_failed;
+    uint64_t all = (uint64_t)s->n_healthy + s->n_failed;
     if (s->policy.protect_threshold == 0)
         return "protect_threshold was set to 0";
-    if ((uint64_t)s->n_served * 100 >= all * s->policy.protect_threshold)
+    if ((uint64_t)s->n_healthy * 100 >= all * s->policy.protect_threshold)
         return "no longer below protect_threshold";
     return "protect_time elapsed";
 }
@@ -100,7 +101,7 @@ static void log_protection(enum change_kind kind, const struct service *s)
     if (kind == CHANGE_PROTECTION_ENDED)
         reason = protection_end_reason(s);
     log_event(LOG_LEVEL_WARN, change_kind_name(kind), "service", s->name, "registered", LOG_NUM(s->n_registered),
-              "passing", LOG_NUM(s->n_served), "failed", LOG_NUM(s->n_failed), "reason", reason, NULL);
+              "passing", LOG_NUM(s->n_healthy), "failed", LOG_NUM(s->n_failed), "reason", reason, NULL);
 }
 
 /* Charges a change to the token that made it, or else to the one that registered the instance. Administrators often

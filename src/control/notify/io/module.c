@@ -421,8 +421,7 @@ static void report_host(void *arg, const char *host, bool is_silent, uint32_t n_
     struct condition c = {
         .subject = subject, .severity = SEVERITY_WARNING, .is_cluster_wide = true, .is_removed = n_instances == 0};
     if (is_silent)
-        c.reason =
-            "its agent or a client has stopped renewing; its instances stay only while the server can confirm them";
+        c.reason = "its agent or a client has stopped renewing; its instances stay only in names that need them";
     alerting_report(arg, &c);
 }
 

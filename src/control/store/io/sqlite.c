@@ -428,6 +428,7 @@ static struct sqlite_write *make_instance_write(const struct store_op *op, const
         .hold_ms = op->hold_ms,
         .kind = op->kind,
         .state = op->state,
+        .finding = op->finding,
         .drains = op->drains,
         .is_forced = op->is_forced,
     };

@@ -42,6 +42,7 @@ static int insert_instance(struct sqlite_writer *w, const struct sqlite_copy_row
         .service = row->service,
         .id = spec->id,
         .state = row->state,
+        .finding = row->finding,
         .drains = row->drains,
         .check_tags = spec_check_tags(spec, tags),
         .address = spec_address(spec, address),

@@ -12,8 +12,8 @@ struct sqlite_copy_row {
     struct registry_setting *setting; /* NULL for an instance. A setting has none of the other members. */
     const char *service;
     struct instance_spec *spec;
-    uint8_t state;   /* enum instance_state */
-    uint32_t drains; /* enum drain */
+    uint8_t state, finding; /* See verdict_of. */
+    uint32_t drains;        /* enum drain */
 };
 
 struct sqlite_copy {

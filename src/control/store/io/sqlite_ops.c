@@ -6,7 +6,8 @@
 #include "model/registry/registry.h"
 #include "model/spec/spec.h"
 
-#define NAME_KEY_SIZE (SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2)
+#define NAME_KEY_SIZE   (SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2)
+#define STATE_TEXT_SIZE 32
 
 /* Writes SERVICE/ID in folded form. Returns false if a name is too long. */
 static bool make_key(const struct sqlite_write *op, char key[NAME_KEY_SIZE])
@@ -29,9 +30,15 @@ static struct sqlite_row named_row(enum sqlite_table table, const char *key, con
     return row;
 }
 
-static void set_health(struct sqlite_row *row, const struct sqlite_write *op)
+/* The row borrows `state`. */
+static void set_health(struct sqlite_row *row, const struct sqlite_write *op, char state[STATE_TEXT_SIZE])
 {
-    row->fields[COLUMN_STATE] = sqlite_text(instance_state_name((enum instance_state)op->state));
+    const char *name = instance_state_name((enum instance_state)op->state);
+    if (finding_is_notable(op->finding)) {
+        snprintf(state, STATE_TEXT_SIZE, "%s %s", name, finding_rules[op->finding].name);
+        name = state;
+    }
+    row->fields[COLUMN_STATE] = sqlite_text(name);
     row->fields[COLUMN_DRAINING] = sqlite_integer(op->drains);
     row->fields[COLUMN_CHECK_TAGS] = sqlite_text(op->check_tags);
 }
@@ -40,7 +47,8 @@ static void set_health(struct sqlite_row *row, const struct sqlite_write *op)
 static int write_put(struct sqlite_writer *w, const char *key, const struct sqlite_write *op, bool has_holds)
 {
     struct sqlite_row row = named_row(TABLE_INSTANCE, key, op);
-    set_health(&row, op);
+    char state[STATE_TEXT_SIZE];
+    set_health(&row, op, state);
     row.fields[INSTANCE_ADDRESS] = sqlite_text(op->address);
     row.fields[INSTANCE_PORT] = sqlite_integer(op->port);
     row.fields[INSTANCE_WEIGHT] = sqlite_integer(op->weight);
@@ -72,7 +80,8 @@ static int write_delete(struct sqlite_writer *w, const char *key, const struct s
 static int write_state(struct sqlite_writer *w, const char *key, const struct sqlite_write *op)
 {
     struct sqlite_row changes = named_row(TABLE_INSTANCE, key, op);
-    set_health(&changes, op);
+    char state[STATE_TEXT_SIZE];
+    set_health(&changes, op, state);
     return sqlite_writer_update(w, &changes, COLUMN_STATE, COLUMN_CHECK_TAGS);
 }
 
@@ -82,7 +91,8 @@ static int write_static_health(struct sqlite_writer *w, const char *key, const s
     if (op->state == STATE_NONE)
         return sqlite_writer_delete(w, TABLE_STATIC_HEALTH, key);
     struct sqlite_row row = named_row(TABLE_STATIC_HEALTH, key, op);
-    set_health(&row, op);
+    char state[STATE_TEXT_SIZE];
+    set_health(&row, op, state);
     return sqlite_writer_put(w, &row);
 }
 

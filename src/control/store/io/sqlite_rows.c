@@ -11,6 +11,7 @@
 #include "base/io/clock.h"
 #include "model/registry/registry.h"
 #include "model/spec/spec_text.h"
+#include "base/text/ascii.h"
 #include "control/store/io/sqlite_schema.h"
 #include "control/store/io/sqlite_table.h"
 
@@ -49,15 +50,18 @@ static const char *number_at(const struct sqlite_row *row, int column, char out[
     return out;
 }
 
-static int read_state(const char *name, uint8_t *out, struct err *e)
+/* Reads a state, which a space and a finding may follow. */
+static int read_state(const char *text, struct store_record *rec, struct err *e)
 {
     for (enum instance_state s = STATE_STARTING; s <= STATE_LOST; s++) {
-        if (strcmp(instance_state_name(s), name) == 0) {
-            *out = (uint8_t)s;
-            return 0;
-        }
+        const char *rest = ascii_after_prefix(text, instance_state_name(s));
+        if (rest == NULL || (rest[0] != '\0' && rest[0] != ' '))
+            continue;
+        rec->state = (uint8_t)s;
+        rec->finding = (uint8_t)(rest[0] == ' ' ? finding_parse(rest + 1) : FINDING_NONE);
+        return 0;
     }
-    return err_set(e, ERR_FORMAT, "unknown state \"%.32s\"", name);
+    return err_set(e, ERR_FORMAT, "unknown state \"%.32s\"", text);
 }
 
 /* ── the tables ──
@@ -85,7 +89,7 @@ static int read_health(struct loader *l, struct store_record *rec, struct err *e
     rec->id = text_at(l->row, COLUMN_ID);
     rec->drains = drains_from_stored((uint64_t)l->row->fields[COLUMN_DRAINING].number);
     rec->downtime_ms = l->from->downtime_ms;
-    return read_state(text_at(l->row, COLUMN_STATE), &rec->state, e);
+    return read_state(text_at(l->row, COLUMN_STATE), rec, e);
 }
 
 /* Adds the row's tags, metadata, ports and checks to `in`. They are valid until the next row. */

@@ -103,7 +103,7 @@ static void renew_through_store(struct registry *r, struct op *op, struct effect
         spec_unref(op->spec);
         op->spec = spec_ref(i->spec);
     }
-    op->state = instance_stored_state(i);
+    op->verdict = instance_stored_verdict(i);
     op->drains = i->drains;
     op_persist(r, op, STORE_STATE, out);
 }
@@ -145,14 +145,14 @@ static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effe
     bool is_bound = spec_is_bound(e->pub.spec) || is_bound_by_address(&e->pub);
     if (op->cause == OP_ADOPT && !is_bound)
         return put_rewrite(r, op, now_ms, out);
-    enum instance_state state = instance_own_state(&e->pub);
-    bool must_fail = e->pub.owner->is_down && state < STATE_CRITICAL;
+    const struct verdict v = instance_own_verdict(&e->pub);
+    bool must_fail = e->pub.owner->is_down && (v.state < STATE_CRITICAL || finding_is_notable(v.finding));
     if (op->cause == OP_ADOPT && !must_fail) {
         op_free(r, op);
         return 0;
     }
     op->drains = e->pub.drains;
-    op->state = must_fail ? STATE_CRITICAL : state;
+    op->verdict = must_fail ? plain_verdict(STATE_CRITICAL) : v;
     op_persist(r, op, STORE_STATE, out);
     return 0;
 }
@@ -172,16 +172,16 @@ static void note_refused_renewal(const struct op *op, uint64_t now_ms)
     bool registers = op->cause == OP_REGISTER && spec_same_endpoint(e->pub.spec, op->spec);
     if (!renews && !registers)
         return;
-    e->pub.has_refused_renewal = true;
+    e->pub.was_heard = true;
     if (instance_is_overdue(&e->pub))
         (void)overdue_restart(e, now_ms); /* The caller rearms the timer. */
 }
 
-bool instance_take_refused_renewal(struct instance *i)
+bool instance_take_heard(struct instance *i)
 {
-    bool has_refused = i->has_refused_renewal;
-    i->has_refused_renewal = false;
-    return has_refused;
+    bool was_heard = i->was_heard;
+    i->was_heard = false;
+    return was_heard;
 }
 
 /* Starts a request while this node has lost contact with the cluster. The first attempt of a recent REPORT for another
@@ -298,18 +298,23 @@ static void handle_failure(struct registry *r, const struct op *op, const struct
     if (update->kind == UPDATE_OUTCOME_UNKNOWN && op->kind == STORE_DELETE)
         e->is_delete_in_doubt = true;
     e->retry_ms = now_ms + RETRY_MS;
+    if (entry_is_registered(e)) { /* A full etcd refuses a takeover, but the overlay can use what the client says. */
+        note_refused_renewal(op, now_ms);
+        if (op->cause == OP_REPORT && op->kind == STORE_PUT)
+            (void)!report_apply(op, now_ms);
+    }
     reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", failure_message(op, update));
 }
 
 /* Starts the checks of an instance that this node has taken over, from the spec and the state that it had before. If
  * this node already ran them for the owner (`was_stand_in`), they keep their results, and only the TTL checks restart
  * their countdown. */
-static void take_over_checks(struct entry *e, struct instance_spec *old_spec, enum instance_state old_state,
-                             bool was_stand_in, uint64_t now_ms)
+static void take_over_checks(struct entry *e, struct instance_spec *old_spec, struct verdict old, bool was_stand_in,
+                             uint64_t now_ms)
 {
     struct instance_checks *checks = e->pub.checks;
     if (!was_stand_in) {
-        entry_inherit_remote_checks(e, old_spec, old_state);
+        entry_inherit_remote_checks(e, old_spec, old);
         check_tags_resume(e);
         return;
     }
@@ -318,14 +323,10 @@ static void take_over_checks(struct entry *e, struct instance_spec *old_spec, en
             checks->states[k].expiry_ms = now_ms + checks->specs[k].interval_ms;
 }
 
-/* Applies a committed operation. A state write or an adoption first revokes a fast failure of the checks if the service
- * can no longer spare the instance. With `omits_reply`, the client's request stays unanswered. */
+/* Applies a committed operation. With `omits_reply`, the client's request stays unanswered. */
 static void apply_committed(struct registry *r, struct op *op, const struct store_update *update, bool omits_reply,
                             uint64_t now_ms, struct effects *out)
 {
-    /* All earlier commits are known by now. If two nodes took the last spare instance, the later one writes it back. */
-    if (op->cause == OP_STATE || op->cause == OP_REPORT || op->cause == OP_ADOPT)
-        checks_reconsider(op->entry, now_ms);
     uint64_t request = op->request;
     if (omits_reply)
         op->request = 0;
@@ -343,9 +344,9 @@ static bool commit_put(struct registry *r, struct op *op, const struct store_upd
     const struct owner *previous = e->pub.owner;
     struct instance_spec *old_spec = e->pub.spec; /* It stays alive until the next step. */
     bool is_takeover = previous != NULL;
-    enum instance_state old_state = op->state;
+    struct verdict old = op->verdict;
     if (is_takeover && !spec_same_checks(old_spec, op->spec))
-        old_state = instance_own_state(&e->pub); /* op->state includes the new checks. */
+        old = instance_own_verdict(&e->pub); /* op->verdict includes the new checks. */
     bool was_stand_in = is_takeover && instance_n_checks(&e->pub) > 0;
     bool must_restart = op->cause == OP_REPORT || r->is_paused;
     entry_set_owner(e, NULL);
@@ -353,9 +354,11 @@ static bool commit_put(struct registry *r, struct op *op, const struct store_upd
     if (update->owner != NULL)
         entry_hand_over(r, e, update->owner);
     else if (is_takeover)
-        take_over_checks(e, old_spec, old_state, was_stand_in, now_ms);
-    if (is_takeover && op->cause == OP_ADOPT)
-        overdue_adopt(e, op->state, previous);
+        take_over_checks(e, old_spec, old, was_stand_in, now_ms);
+    if (is_takeover && op->cause == OP_ADOPT) {
+        overdue_restore(e, op->verdict, now_ms);
+        overdue_adopt(e, previous);
+    }
     if (is_takeover && e->pub.checks != NULL)
         e->pub.checks->movable_ms = now_ms + HOLD_DOWN_MS;
     return must_restart;

@@ -26,6 +26,7 @@
 #include "model/registry/health/protection.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"
+#include "model/registry/lease/timer.h"
 #include "model/registry/override/apply.h"
 #include "model/registry/private.h"
 #include "model/registry/quota/enforce.h"
@@ -76,16 +77,16 @@ static void start_local_lease(struct registry *r, const struct replica_update *c
 {
     struct entry *e = c->entry;
     const struct store_record *rec = c->rec;
-    enum instance_state state = (enum instance_state)rec->state;
+    struct verdict v = verdict_of(rec->state, rec->finding);
     e->pub.deadline_ms = lease_end(r, e, false, now_ms);
-    overdue_restore(e, state);
+    overdue_restore(e, v, now_ms);
     bool is_newly_owned = e->pub.owner != NULL || e->pub.state == STATE_NONE;
     if (!is_newly_owned || has_failed_with_node(rec))
         return;
     if (rec->has_failed_since)
-        state = STATE_CRITICAL;
+        v = instance_known_failure(&e->pub);
     if (!c->keeps_results)
-        checks_restore(e->pub.checks, state);
+        checks_restore(e->pub.checks, v);
     check_tags_resume(e);
 }
 
@@ -102,19 +103,21 @@ static void change_owner(struct registry *r, const struct replica_update *c, uin
         start_local_lease(r, c, now_ms);
     } else if (has_failed_with_node(c->rec) && instance_n_checks(&e->pub) > 0) {
         /* This process was suspended, so it has only outdated results. */
-        checks_restore(e->pub.checks, STATE_STARTING);
+        checks_restore(e->pub.checks, plain_verdict(STATE_STARTING));
         check_tags_restore(e->pub.checks, "");
         e->pub.checks->epoch = ++r->next_epoch;
     }
     entry_set_owner(e, c->rec->owner);
 }
 
-/* Gives the instance `state` on this node only, without a write. If the stored state differs, `overlaid` keeps it. */
-static void set_overlay(struct registry *r, struct entry *e, enum instance_state state)
+/* Gives the instance the verdict on this node only, without a write. If the stored one differs, that is kept too. */
+static void set_overlay(struct registry *r, struct entry *e, struct verdict v)
 {
-    enum instance_state stored = instance_stored_state(&e->pub);
-    entry_set_state(r, e, state);
-    e->pub.overlaid = e->pub.state != stored ? stored : STATE_NONE;
+    const struct verdict stored = instance_stored_verdict(&e->pub);
+    entry_set_verdict(r, e, v);
+    bool is_stored = e->pub.state == stored.state && e->pub.finding == stored.finding;
+    e->pub.overlaid = is_stored ? STATE_NONE : stored.state;
+    e->pub.stored_finding = stored.finding;
 }
 
 /* Returns whether another node may have acknowledged a renewal of this node's lease with the write (rule 2). A resync
@@ -132,24 +135,26 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
     struct entry *e = c->entry;
     struct instance_spec *old_spec = e->pub.spec;
     enum instance_state old = e->pub.state;
-    if (old_spec != NULL && c->rec->owner == NULL) /* This may be a write of this node that had timed out. */
-        checks_reconsider(e, now_ms);
+    const struct verdict known = verdict_of(old, e->pub.finding);
+    const struct verdict failure = instance_known_failure(&e->pub);
     update_spec(r, c, now_ms);
     change_owner(r, c, now_ms);
     if (old_spec == NULL)
         entry_append(r, e, now_ms);
     e->pub.drains = c->rec->drains;
     e->pub.has_passed = c->rec->has_passed;
-    entry_set_state(r, e, (enum instance_state)c->rec->state);
+    e->is_disguised = c->rec->is_disguised;
+    entry_set_verdict(r, e, verdict_of(c->rec->state, c->rec->finding));
     if (c->keeps_results)
-        set_overlay(r, e, old);
+        set_overlay(r, e, known);
     else if (c->rec->has_failed_since) /* A failure is known that the store does not have yet. */
-        set_overlay(r, e, STATE_CRITICAL);
+        set_overlay(r, e, failure);
     if (may_be_renewal(c))
         e->pub.deadline_ms = lease_end(r, e, false, now_ms);
     struct effect *change = change_add(r, out, e, c->kind, old);
     change->u.change.old_spec = old_spec;
     change->u.change.reason = c->rec->health_reason;
+    change->u.change.has_new_finding = e->pub.finding != known.finding;
     protection_state_changed(r, e, old, now_ms, out);
 }
 
@@ -183,8 +188,8 @@ static void count_write(struct registry *r, const struct replica_update *c, uint
     const struct store_record *rec = c->rec;
     if (rec->spec == NULL)
         return;
-    enum instance_state stored = instance_stored_state(i);
-    bool has_new_state = stored != STATE_LOST && rec->state != stored;
+    const struct verdict stored = instance_stored_verdict(i);
+    bool has_new_state = stored.state != STATE_LOST && !verdict_equal(verdict_of(rec->state, rec->finding), stored);
     if (c->kind == CHANGE_STATE && !has_new_state && rec->drains == i->drains)
         return;
     if (rec->actor != NULL)
@@ -222,15 +227,18 @@ static void update_apply(struct registry *r, const struct replica_update *c, uin
  * state that it has here. */
 static bool is_state_probed(const struct instance *i)
 {
+    enum check_status worst = CHECK_PASSING;
     for (size_t k = 0; k < instance_n_checks(i); k++) {
         const struct check_state *c = &i->checks->states[k];
+        if (!i->checks->specs[k].has_tag)
+            worst = MAX(worst, (enum check_status)c->status);
         bool is_supported = c->has_succeeded && c->fall == 0;
         if (c->status == CHECK_CRITICAL)
             is_supported = c->fall > 0;
         if (i->checks->specs[k].type == CHECK_TTL || !is_supported)
             return false;
     }
-    return health_state(i->checks) == i->state;
+    return worst == check_status_of(plain_verdict(i->state), &i->checks->specs[0]);
 }
 
 /* Returns whether a write that leaves the spec as it is has no news of the instance's health, so that the overlay and a
@@ -242,9 +250,10 @@ static bool outlasts_write(const struct registry *r, const struct instance *i, c
     bool follows_checks = i->state <= STATE_CRITICAL && stored <= STATE_CRITICAL && rec->state <= STATE_CRITICAL;
     if (instance_n_checks(i) == 0 || !follows_checks || has_failed_with_node(rec))
         return false;
+    bool is_repeated = verdict_equal(verdict_of(rec->state, rec->finding), instance_stored_verdict(i));
     if (i->owner == NULL)
-        return rec->owner == NULL && rec->state == stored;
-    if (rec->state == stored)
+        return rec->owner == NULL && is_repeated;
+    if (is_repeated)
         return true;
     bool was_missed = r->is_paused && !rec->is_relayed;
     return was_missed && rec->state != i->state && is_state_probed(i);
@@ -379,9 +388,15 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
     if (rc != 0 || i == NULL)
         return rc;
     enum instance_state old = i->state;
-    set_overlay(r, entry_of(i), ev->u.overlay.state);
-    struct effect *change = change_add_local(r, out, entry_of(i), CHANGE_STATE, old);
-    change->u.change.reason = ev->u.overlay.reason;
+    enum finding old_finding = i->finding;
+    if (finding_rules[old_finding].is_from_silence && ev->u.overlay.finding == FINDING_NONE && i->owner == NULL)
+        (void)overdue_restart(entry_of(i), now_ms);
+    set_overlay(r, entry_of(i), ev->u.overlay);
+    if (i->owner == NULL) { /* What the overlay has learned about the client outlasts the outage. */
+        overdue_restore(entry_of(i), ev->u.overlay, now_ms);
+        entry_arm(r, entry_of(i), now_ms);
+    }
+    change_add_local(r, out, entry_of(i), CHANGE_STATE, old)->u.change.has_new_finding = i->finding != old_finding;
     protection_state_changed(r, entry_of(i), old, now_ms, out);
     return 0;
 }
@@ -402,8 +417,9 @@ static int start_stand_in(struct registry *r, struct entry *e, uint64_t now_ms)
     checks_attach(checks, check_owner, ++r->next_epoch);
     for (size_t k = 0; k < checks->n; k++)
         check_begin(&checks->states[k], &checks->specs[k], now_ms);
-    checks_restore(checks, instance_own_state(&e->pub));
+    checks_restore(checks, instance_own_verdict(&e->pub));
     checks_replace(e, checks);
+    overdue_restore(e, instance_own_verdict(&e->pub), now_ms);
     check_tags_resume(e);
     return 0;
 }

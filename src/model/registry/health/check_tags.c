@@ -15,13 +15,51 @@
 #include "model/registry/private.h"
 #include "model/registry/write/op.h"
 
+#define HOLDER_SEARCH_MAX 1000 /* Bounds the cost of a mass failure in a large service. */
+
 char *instance_checked_tags(const struct instance *i, char out[CHECK_TAGS_SIZE])
 {
     out[0] = '\0';
     for (size_t k = 0; k < instance_n_checks(i); k++)
-        if (i->checks->states[k].status == CHECK_PASSING)
+        if (check_grants_tag(&i->checks->states[k]))
             check_tags_add(out, i->spec, &i->checks->specs[k]);
     return out;
+}
+
+/* Holders that hang together must not take the tag from each other. */
+static bool is_working(const struct instance *i)
+{
+    for (size_t k = 0; k < instance_n_checks(i); k++)
+        if (i->checks->states[k].kind == FAILURE_TIMEOUT)
+            return false;
+    return instance_grade(i) == GRADE_UP;
+}
+
+static bool has_other_holder(const struct instance *i, const char *tag)
+{
+    unsigned n_seen = 0;
+    LIST_FOR_EACH (const struct instance, other, &i->service->ordered, link) {
+        if (other != i && is_working(other) && spec_has_check_tag(other->spec, tag))
+            return true;
+        if (++n_seen == HOLDER_SEARCH_MAX)
+            break;
+    }
+    return false;
+}
+
+bool check_tags_are_spared(const struct instance *i, size_t k, uint64_t now_ms)
+{
+    char text[CHECK_SPEC_TEXT_MAX];
+    const struct instance_checks *checks = i->checks;
+    if (!checks->specs[k].has_tag || !check_grants_tag(&checks->states[k]) || instance_grade(i) == GRADE_DOWN)
+        return false;
+    if (instance_grade(i) != GRADE_UP)
+        return true;
+    uint64_t since_ms = checks->states[k].fall > 0 ? checks->states[k].failing_since_ms : now_ms;
+    for (size_t other = 0; other < checks->n; other++) /* The timeouts may date from before a recovery. */
+        if (!checks->specs[other].has_tag)
+            since_ms = MAX(since_ms, checks->states[other].since_ms);
+    return now_ms - since_ms < GRADE_PATIENCE_MS && !has_other_holder(i, check_tag(&checks->specs[k], text));
 }
 
 void check_tags_add_borrowed(const struct entry *e, const struct instance_spec *spec, char tags[CHECK_TAGS_SIZE])
@@ -41,14 +79,16 @@ void registry_set_tag_lender(struct registry *r, registry_lend_fn *fn, void *arg
                 entry_arm(r, entry_of(i), now_ms);
 }
 
-/* Returns the check tags to write if the passing checks grant `granted`. While the quota postpones recoveries, the
- * instance gains no tag. It then also loses all tags together, because each loss would be another write. */
+/* Returns the check tags to write if the passing checks grant `granted`. While the quota postpones recoveries, or a
+ * stranger may be answering the checks, the instance gains no tag. It then also loses all tags together, because each
+ * loss would be another write. */
 static const char *tags_to_write(const struct entry *e, const char *granted, uint64_t now_ms,
                                  char buffer[CHECK_TAGS_SIZE])
 {
     const struct instance_spec *spec = e->pub.spec;
     check_tags_add_borrowed(e, spec, strcpy(buffer, granted));
-    if (!quota_postpones_recovery(e, now_ms))
+    bool may_be_stranger = e->pub.finding == FINDING_VACANT || e->pub.finding == FINDING_GONE;
+    if (!may_be_stranger && !quota_postpones_recovery(e, now_ms))
         return buffer;
     for (size_t k = spec_n_registered_tags(spec); k < spec->n_tags; k++)
         if (!check_tags_contain(buffer, spec->more->tags[k]))
@@ -80,6 +120,7 @@ int check_tags_prepare(struct registry *r, struct op *op, const char *granted, u
 static void contest_check(struct check_state *c, const struct check_spec *check, uint64_t now_ms)
 {
     c->is_contested = true;
+    c->keeps_tag = false;
     if (c->kind == FAILURE_TIMEOUT) {
         c->status = CHECK_CRITICAL;
         c->since_ms = now_ms;
@@ -99,7 +140,7 @@ static void contest_tag(struct registry *r, const struct entry *gainer, const ch
         for (size_t k = 0; k < instance_n_checks(i); k++) {
             const struct check_spec *check = &i->checks->specs[k];
             struct check_state *c = &i->checks->states[k];
-            bool is_claim = check->has_tag && c->status == CHECK_PASSING;
+            bool is_claim = check->has_tag && check_grants_tag(c);
             if (!is_claim || !label_equal(check_tag(check, text), tag))
                 continue;
             contest_check(c, check, now_ms);
@@ -123,6 +164,7 @@ void check_tags_restore(struct instance_checks *checks, const char *tags)
     for (size_t k = 0; checks != NULL && k < checks->n; k++) {
         if (!checks->specs[k].has_tag || checks->states[k].is_external)
             continue;
+        checks->states[k].keeps_tag = false;
         if (check_tags_contain(tags, check_tag(&checks->specs[k], tag)))
             checks->states[k].status = CHECK_PASSING;
         else

@@ -6,6 +6,10 @@
 
 /* Appends the tags that the entry borrows if it has `spec`; see registry_set_tag_lender. */
 void check_tags_add_borrowed(const struct entry *e, const struct instance_spec *spec, char tags[CHECK_TAGS_SIZE]);
+/* Returns whether a timeout of the instance's adaptive tag check `k` leaves it the tag. A timeout says nothing about a
+ * role, so it does for GRADE_PATIENCE_MS, unless that would keep a hanging holder beside one that works. If the
+ * instance is not up anyway, its grade decides instead. */
+bool check_tags_are_spared(const struct instance *i, size_t k, uint64_t now_ms);
 /* Returns whether the tags that a locally owned instance's passing checks grant (`tag=`) differ from those in its
  * spec, apart from gains that the quota postpones. */
 bool check_tags_are_outdated(const struct entry *e, uint64_t now_ms);

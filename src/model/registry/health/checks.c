@@ -6,10 +6,8 @@
 #include "base/minmax.h"
 #include "model/registry/cluster/host.h"
 #include "model/registry/entry.h"
-#include "model/registry/health/fail_fast.h"
+#include "model/registry/health/evidence.h"
 #include "model/registry/health/flap.h"
-#include "model/registry/lease/overdue.h"
-#include "model/registry/lease/silence.h"
 #include "model/registry/private.h"
 #include "model/registry/quota/enforce.h"
 
@@ -49,8 +47,8 @@ void checks_clear(struct instance_checks *checks)
     checks->n_suppressions = 0;
     checks->flap_ms = checks->suppressed_until_ms = 0;
     checks->renew_by_ms = 0;
-    checks->is_overdue = checks->is_reassigned = false;
-    checks->extended_s = 0;
+    checks->is_overdue = false;
+    checks->renewed_ms = checks->replied_ms = checks->supported_ms = checks->blind_ms = checks->named_ms = 0;
     spec_unref(checks->owner);
     checks->owner = NULL;
     checks->specs = NULL;
@@ -70,6 +68,8 @@ void checks_replace(struct entry *e, struct instance_checks *checks)
         checks->n_suppressions = old->n_suppressions;
         checks->flap_ms = old->flap_ms;
         checks->movable_ms = old->movable_ms;
+        checks->blind_ms = old->blind_ms;
+        checks->named_ms = old->named_ms;
         checks->suppressed_until_ms = old->suppressed_until_ms;
     }
     checks_free(e->pub.checks);
@@ -77,68 +77,52 @@ void checks_replace(struct entry *e, struct instance_checks *checks)
     e->pub.service->check_changes++;
 }
 
-enum check_status check_status_of(enum instance_state state)
+bool check_is_port_probe(const struct instance_spec *owner, size_t k)
 {
-    if (state == STATE_PASSING)
-        return CHECK_PASSING;
-    if (state == STATE_WARNING)
-        return CHECK_WARNING;
-    if (state == STATE_CRITICAL)
-        return CHECK_CRITICAL;
-    return CHECK_NONE;
+    return k + 1 == owner->n_checks && spec_has_port_probe(owner) && !spec_is_from_consul(owner);
 }
 
-void checks_restore(struct instance_checks *checks, enum instance_state state)
+enum check_status check_status_of(struct verdict v, const struct check_spec *spec)
+{
+    if (v.state == STATE_PASSING)
+        return CHECK_PASSING;
+    if (v.state == STATE_WARNING)
+        return CHECK_WARNING;
+    if (v.state != STATE_CRITICAL)
+        return CHECK_NONE;
+    return spec->is_delegated && finding_rules[v.finding].is_from_silence ? CHECK_PASSING : CHECK_CRITICAL;
+}
+
+void checks_restore(struct instance_checks *checks, struct verdict v)
 {
     for (size_t i = 0; checks != NULL && i < checks->n; i++) {
-        if (checks->states[i].is_external || checks->specs[i].has_tag)
+        if (checks->states[i].is_external || checks->specs[i].has_tag || check_is_port_probe(checks->owner, i))
             continue;
-        checks->states[i].status = check_status_of(state);
+        checks->states[i].status = check_status_of(v, &checks->specs[i]);
         checks->states[i].is_assumed = false;
     }
 }
 
-/* ── states ── */
+/* ── verdicts ── */
 
-enum instance_state check_health(const struct check_state *c)
-{
-    static const enum instance_state states[] = {STATE_STARTING, STATE_PASSING, STATE_WARNING, STATE_CRITICAL};
-    return states[c->status];
-}
-
-enum instance_state health_state(const struct instance_checks *checks)
-{
-    if (checks != NULL && checks->is_overdue)
-        return STATE_CRITICAL;
-    enum instance_state worst = STATE_PASSING;
-    for (size_t i = 0; checks != NULL && i < checks->n; i++) {
-        if (checks->specs[i].has_tag)
-            continue;
-        enum instance_state one = check_health(&checks->states[i]);
-        if (one == STATE_STARTING)
-            return STATE_STARTING;
-        worst = MAX(one, worst);
-    }
-    return worst;
-}
-
-enum instance_state entry_health(const struct entry *e, uint64_t now_ms)
+struct verdict entry_health(const struct entry *e, uint64_t now_ms)
 {
     if (e->pub.owner != NULL) {
         if (e->pub.owner->is_down)
-            return STATE_CRITICAL;
+            return plain_verdict(STATE_CRITICAL);
         if (spec_has_health_check(e->pub.spec, e->pub.service->policy.check))
-            return STATE_STARTING; /* The owner runs the checks and will report the actual state. */
-        return STATE_PASSING;
+            return plain_verdict(STATE_STARTING); /* The owner runs the checks and will report the actual state. */
+        return plain_verdict(STATE_PASSING);
     }
     if (instance_has_lost_address(&e->pub, e->pub.spec))
-        return STATE_CRITICAL;
-    enum instance_state state = health_state(e->pub.checks);
-    if (state != STATE_STARTING && entry_is_suppressed(e, now_ms))
-        return STATE_HELD;
-    if (state == STATE_PASSING && silence_is_in_doubt(&e->pub))
-        return STATE_WARNING;
-    return state;
+        return plain_verdict(STATE_CRITICAL);
+    if (e->pub.checks == NULL)
+        return plain_verdict(STATE_PASSING);
+    const struct evidence ev = evidence_collect(&e->pub, now_ms);
+    const struct verdict v = evidence_verdict(&ev);
+    if (v.state != STATE_STARTING && entry_is_suppressed(e, now_ms))
+        return plain_verdict(STATE_HELD);
+    return v;
 }
 
 /* Returns whether the transition undoes a failure or a warning. */
@@ -147,62 +131,61 @@ static bool is_recovery(enum instance_state from, enum instance_state to)
     if (from == STATE_WARNING)
         return to == STATE_PASSING;
     bool has_failed = from == STATE_CRITICAL || from == STATE_HELD;
-    return has_failed && instance_state_is_served(to);
+    return has_failed && instance_state_is_healthy(to);
 }
 
-enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms)
+struct verdict entry_desired_verdict(const struct entry *e, uint64_t now_ms)
 {
-    if (e->pub.state == STATE_LOST)
-        return STATE_LOST;
     bool is_expired = e->pub.deadline_ms <= now_ms;
-    if (is_expired && instance_is_retained(&e->pub))
-        return STATE_LOST;
+    if (e->pub.state == STATE_LOST || (is_expired && instance_is_retained(&e->pub)))
+        return plain_verdict(STATE_LOST);
     if (e->pub.drains != 0)
-        return STATE_DRAINING;
-    enum instance_state stored = instance_stored_state(&e->pub);
-    enum instance_state health = entry_health(e, now_ms);
-    if (is_recovery(stored, health) && quota_postpones_recovery(e, now_ms))
+        return plain_verdict(STATE_DRAINING);
+    const struct verdict stored = instance_stored_verdict(&e->pub);
+    const struct verdict health = entry_health(e, now_ms);
+    if (is_recovery(stored.state, health.state) && quota_postpones_recovery(e, now_ms))
         return stored;
     return health;
 }
 
-enum instance_state instance_checked_state(struct instance *i, uint64_t now_ms)
+void registry_set_nodes(struct registry *r, const struct node_list *nodes)
 {
-    const struct entry *e = entry_of(i);
-    if (i->drains != 0 || i->state == STATE_LOST)
-        return i->state;
-    if (i->owner != NULL) { /* This node only stands in, so it acknowledges no renewals. */
-        bool may_be_overdue = instance_stored_state(i) == STATE_CRITICAL && renew_timeout_ms(i->spec) > 0;
-        bool awaits_reports = !spec_is_checked_by_server(i->spec, NULL) && spec_has_health_check(i->spec, NULL);
-        if (may_be_overdue && !awaits_reports)
-            return STATE_CRITICAL;
-        return health_state(i->checks);
-    }
-    for (size_t k = 0; k < instance_n_checks(i); k++) /* No timer runs during a pause. */
-        if (!i->checks->specs[k].has_tag && i->checks->states[k].expiry_ms <= now_ms)
-            return STATE_CRITICAL;
-    return entry_health(e, now_ms);
+    r->nodes = nodes;
+}
+
+static bool is_left_to_names(const struct entry *e, enum finding finding)
+{
+    enum grade grade = finding_rules[finding].grade;
+    bool has_older_nodes = !nodes_may_use(service_of(e)->registry->nodes, FEATURE_GRADES);
+    return has_older_nodes && grade != GRADE_UP && grade != GRADE_DOWN && !e->is_static;
+}
+
+bool entry_needs_disguise(const struct entry *e, struct verdict v)
+{
+    if (!is_left_to_names(e, v.finding))
+        return false;
+    bool is_named = instance_would_be_chosen(&e->pub, GRADE_LAST_RESORT);
+    if (finding_rules[v.finding].grade == GRADE_DOUBTFUL)
+        is_named = instance_would_be_named(&e->pub, GRADE_DOUBTFUL);
+    return is_named != instance_state_is_healthy(v.state);
+}
+
+bool entry_may_need_disguise(const struct entry *e)
+{
+    return finding_is_notable(e->pub.stored_finding) && is_left_to_names(e, e->pub.stored_finding);
+}
+
+bool entry_is_outdated(const struct entry *e, uint64_t now_ms)
+{
+    const struct verdict stored = instance_stored_verdict(&e->pub);
+    if (!verdict_equal(entry_desired_verdict(e, now_ms), stored))
+        return true;
+    return entry_may_need_disguise(e) && entry_needs_disguise(e, stored) != e->is_disguised;
 }
 
 bool instance_is_movable(struct instance *i, uint64_t now_ms)
 {
     return entry_of(i)->binding == NULL && i->checks->movable_ms <= now_ms; /* A takeover would end a SESSION. */
-}
-
-void checks_reconsider(struct entry *e, uint64_t now_ms)
-{
-    enum failure_kind kind;
-    struct instance_checks *checks = e->pub.checks;
-    if (!instance_has_failed_fast(&e->pub, now_ms, &kind))
-        return;
-    if (instance_may_store_failure(&e->pub, kind))
-        return;
-    if (checks->is_overdue)
-        overdue_postpone(e, now_ms);
-    for (size_t k = 0; k < checks->n; k++)
-        if (checks->states[k].status == CHECK_CRITICAL && !checks->specs[k].has_tag)
-            checks->states[k].status = CHECK_PASSING; /* The failures still count towards the slow threshold. */
-    e->pub.service->check_changes++;
 }
 
 /* ── deadlines ── */
@@ -213,6 +196,13 @@ uint64_t checks_due_ms(const struct entry *e)
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++)
         due = MIN(e->pub.checks->states[i].expiry_ms, due);
     return due;
+}
+
+void remove_postpone(struct entry *e, uint64_t now_ms)
+{
+    struct instance *i = &e->pub;
+    if (i->state == STATE_CRITICAL && i->checks != NULL && instance_would_be_named(i, instance_grade(i)))
+        i->checks->named_ms = now_ms;
 }
 
 uint64_t remove_due_ms(const struct entry *e)
@@ -227,7 +217,7 @@ uint64_t remove_due_ms(const struct entry *e)
             continue;
         /* Allow extra time after a pause of this node, because it rejected every REPORT. */
         uint64_t earliest_ms = service_of(e)->registry->resumed_ms + remove_ms / 2;
-        uint64_t end_ms = MAX(c->since_ms + remove_ms, earliest_ms);
+        uint64_t end_ms = MAX(MAX(c->since_ms, e->pub.checks->named_ms) + remove_ms, earliest_ms);
         due_ms = MIN(due_ms, end_ms);
     }
     /* Removal is postponed during protection mode, because the failures may have a common external cause. */

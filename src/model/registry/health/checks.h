@@ -18,33 +18,37 @@ void checks_replace(struct entry *e, struct instance_checks *checks);
  * scheduler still needs its `health` pointer. Accepts NULL. */
 void checks_clear(struct instance_checks *checks);
 void checks_free(struct instance_checks *checks); /* Accepts NULL. */
-/* Returns the status that matches `state` if that is passing, warning or critical, and otherwise CHECK_NONE. */
-enum check_status check_status_of(enum instance_state state);
-/* Sets each check's status to check_status_of(state). It skips checks with a tag, and those whose status the
+/* Returns whether check `k` of the spec is the probe that the server has added for a silent client. It is evidence for
+ * the grade, but no health check. */
+bool check_is_port_probe(const struct instance_spec *owner, size_t k);
+/* Returns the status that the verdict implies for a health check: CHECK_NONE unless the state is passing, warning or
+ * critical. */
+enum check_status check_status_of(struct verdict v, const struct check_spec *spec);
+/* Sets each check's status to check_status_of. It skips checks with a tag, a port probe, and those whose status the
  * registration states. Accepts NULL. */
-void checks_restore(struct instance_checks *checks, enum instance_state state);
+void checks_restore(struct instance_checks *checks, struct verdict v);
 
-enum instance_state check_health(const struct check_state *c); /* Maps a check's status to an instance state. */
-/* Returns STATE_CRITICAL if the renewal is overdue, STATE_STARTING if a health check has no result yet, and otherwise
- * the worst state. Checks with a tag do not count, and no checks means passing. Accepts NULL. */
-enum instance_state health_state(const struct instance_checks *checks);
-/* Returns the state that results from the entry's health checks, flap suppression and a lost address. If another
- * node owns the instance, it is critical while that node is down, and otherwise starting, or passing if it has no
- * health check. */
-enum instance_state entry_health(const struct entry *e, uint64_t now_ms);
-/* Returns the state that the instance should have now: lost if it already is, or if its lease has expired and
+/* Returns the verdict that results from the entry's evidence, flap suppression and a lost address. If another node owns
+ * the instance, it is critical while that node is down, and otherwise starting, or passing if it has no health
+ * check. */
+struct verdict entry_health(const struct entry *e, uint64_t now_ms);
+/* Returns the verdict that the instance should have now: lost if it already is, or if its lease has expired and
  * protection mode retains it; else draining if it is drained; else the result of entry_health, unless that is a
  * recovery that the quota postpones. */
-enum instance_state entry_desired_state(const struct entry *e, uint64_t now_ms);
-/* Revokes a fast failure, one that has lasted only seconds, if the service can no longer spare the instance: its
- * critical health checks pass again, and an overdue renewal is postponed. In a cluster, other nodes can remove
- * instances between the decision and its commit. */
-void checks_reconsider(struct entry *e, uint64_t now_ms);
+struct verdict entry_desired_verdict(const struct entry *e, uint64_t now_ms);
+/* Returns store_op.is_disguised for a write of the verdict. Older nodes are to serve the instance if the name of its
+ * service would have it, or if it is doubtful and any name would. */
+bool entry_needs_disguise(const struct entry *e, struct verdict v);
+/* Returns whether the stored verdict differs from entry_desired_verdict, or misleads an older node. */
+bool entry_is_outdated(const struct entry *e, uint64_t now_ms);
+/* Returns whether the result of entry_needs_disguise can change with other instances, so that it has to be polled. */
+bool entry_may_need_disguise(const struct entry *e);
 
-uint64_t checks_due_ms(const struct entry *e); /* Earliest expiry of a TTL check, or UINT64_MAX. */
+uint64_t checks_due_ms(const struct entry *e);          /* Earliest expiry of a TTL check, or UINT64_MAX. */
+void remove_postpone(struct entry *e, uint64_t now_ms); /* `remove=` counts only failures that no name serves. */
 /* Returns when the `remove=` option of a critical check deregisters the instance, or UINT64_MAX for never. A pause of
- * this node and protection mode postpone that. A static instance, or a failure that awaits another node's confirmation,
- * causes no removal. */
+ * this node and protection mode postpone that. A static instance, or a failure that awaits another node's
+ * confirmation, causes no removal. */
 uint64_t remove_due_ms(const struct entry *e);
 
 #endif

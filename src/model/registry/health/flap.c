@@ -1,10 +1,10 @@
 /* Flap suppression: an instance whose health changes too often is temporarily excluded from DNS responses.
  *
- * Each transition between served and critical adds one to a leaky bucket, which drains by flap_changes per flap_window.
- * A transition that takes the bucket above flap_changes starts a suppression instead. Checks keep running during it,
- * but transitions are not counted; afterwards the checks determine the state again. The first suppression lasts
- * flap_hold, and each further one twice as long, up to 10 minutes. Each flap_window without a suppression undoes one
- * doubling.
+ * Each transition between served and not served adds one to a leaky bucket, which drains by flap_changes per
+ * flap_window. A transition that takes the bucket above flap_changes starts a suppression instead. Checks keep running
+ * during it, but transitions are not counted; afterwards the checks determine the state again. The first suppression
+ * lasts flap_hold, and each further one twice as long, up to 10 minutes. Each flap_window without a suppression undoes
+ * one doubling.
  *
  * The bucket is stored with the check state, as the time at which it will be empty, so an instance without checks
  * cannot flap. It survives re-registration, which would otherwise bypass suppression, but not removal. If a reload
@@ -18,12 +18,19 @@
 
 #define DOUBLINGS_MAX 31 /* Maximum number of times that the suppression duration is doubled. */
 
-/* Returns whether the transition leads from a served state to critical, or back. */
-static bool is_flap(enum instance_state from, enum instance_state to)
+static bool follows_checks(enum instance_state state)
 {
-    if (to == STATE_CRITICAL)
-        return instance_state_is_served(from);
-    return from == STATE_CRITICAL && instance_state_is_served(to);
+    return instance_state_is_healthy(state) || state == STATE_CRITICAL;
+}
+
+/* Returns whether the instance's checks take it out of its service's name, or back. */
+static bool is_flap(const struct instance *i, struct verdict to)
+{
+    const struct verdict from = instance_stored_verdict(i);
+    if (!follows_checks(from.state) || !follows_checks(to.state))
+        return false;
+    return instance_would_be_chosen(i, finding_rules[from.finding].grade) !=
+           instance_would_be_chosen(i, finding_rules[to.finding].grade);
 }
 
 /* Adds one transition to the leaky bucket and returns whether the bucket overflows. Levels are expressed as the time
@@ -48,19 +55,19 @@ static void suppress(struct instance_checks *c, const struct registry_options *o
         c->n_suppressions++;
 }
 
-enum instance_state flap_next_state(struct registry *r, struct entry *e, uint64_t now_ms)
+struct verdict flap_next_verdict(struct registry *r, struct entry *e, uint64_t now_ms)
 {
     const struct registry_options *o = &r->options;
-    enum instance_state next = entry_desired_state(e, now_ms);
+    const struct verdict next = entry_desired_verdict(e, now_ms);
     if (o->flap_changes == 0 || instance_n_checks(&e->pub) == 0)
         return next;
     bool is_retry = o->is_shared && e->retry_ms != 0; /* A retry of a failed write was already counted. */
-    if (is_retry || !is_flap(instance_stored_state(&e->pub), next))
+    if (is_retry || !is_flap(&e->pub, next))
         return next;
     bool has_overflowed = count_transition(e->pub.checks, o, now_ms);
     if (!has_overflowed)
         return next;
     suppress(e->pub.checks, o, now_ms);
     r->counts.suppressions++;
-    return STATE_HELD;
+    return plain_verdict(STATE_HELD);
 }

@@ -11,8 +11,9 @@ static inline bool entry_is_suppressed(const struct entry *e, uint64_t now_ms)
     return c != NULL && c->suppressed_until_ms > now_ms && service_of(e)->registry->options.flap_changes > 0;
 }
 
-/* Returns the state to write next, which is normally entry_desired_state. If flap suppression is enabled, it counts a
- * transition between served and critical; after too many, it starts a suppression and returns STATE_HELD. */
-enum instance_state flap_next_state(struct registry *r, struct entry *e, uint64_t now_ms);
+/* Returns the verdict to write next, which is normally entry_desired_verdict. If flap suppression is enabled, it counts
+ * a change that takes the instance out of its service's name or back; after too many, it starts a suppression and
+ * returns STATE_HELD. */
+struct verdict flap_next_verdict(struct registry *r, struct entry *e, uint64_t now_ms);
 
 #endif

@@ -47,7 +47,7 @@ int protection_new(struct service_entry *s, struct protection **out)
 void protection_count(struct entry *e)
 {
     struct instance *i = &e->pub;
-    if (instance_state_is_served(instance_own_state(i)))
+    if (finding_rules[instance_own_verdict(i).finding].grade != GRADE_DOWN)
         i->has_passed = true;
     else if (i->state == STATE_NONE || instance_own_state(i) == STATE_STARTING)
         i->has_passed = false;
@@ -61,8 +61,8 @@ void protection_count(struct entry *e)
 /* Returns whether the healthy instances are less than protect_threshold percent of the healthy and failed ones. */
 static bool is_below_threshold(const struct service *s)
 {
-    uint64_t all = (uint64_t)s->n_served + s->n_failed;
-    return s->n_failed > 0 && (uint64_t)s->n_served * 100 < all * s->policy.protect_threshold;
+    uint64_t all = (uint64_t)s->n_healthy + s->n_failed;
+    return s->n_failed > 0 && (uint64_t)s->n_healthy * 100 < all * s->policy.protect_threshold;
 }
 
 /* Returns the part of the protect_time budget that earlier periods have left. */
@@ -145,7 +145,7 @@ void protection_update(struct registry *r, struct service_entry *s, bool may_beg
 void protection_state_changed(struct registry *r, const struct entry *e, enum instance_state old, uint64_t now_ms,
                               struct effects *out)
 {
-    bool has_just_failed = instance_state_is_served(old) && e->pub.is_failed;
+    bool has_just_failed = instance_state_is_healthy(old) && e->pub.is_failed;
     protection_update(r, service_of(e), has_just_failed, now_ms, out);
 }
 

@@ -23,7 +23,8 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
     char label[CHECK_LABEL_MAX], text[CHECK_OUTPUT_MAX];
     int worst = find_worst(checks);
     out[0] = '\0';
-    if (checks != NULL && checks->is_overdue) {
+    bool is_probed = checks != NULL && checks->owner != NULL && spec_is_checked_by_server(checks->owner, NULL);
+    if (checks != NULL && checks->is_overdue && checks->renew_timeout_ms != 0 && !is_probed) {
         snprintf(out, CHECKS_REASON_MAX, "no renewal for %us", checks->renew_timeout_ms / 1000);
         return out;
     }
@@ -51,10 +52,14 @@ char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_M
         snprintf(out, CHECKS_REASON_MAX, NODE_DOWN_REASON);
     else if (instance_has_lost_address(i, i->spec))
         snprintf(out, CHECKS_REASON_MAX, LOST_ADDRESS_REASON);
+    else if (has_only_remote_checks && finding_is_notable(i->finding) && !spec_is_bound(i->spec))
+        snprintf(out, CHECKS_REASON_MAX, "%s", finding_rules[i->finding].text);
     else if (has_only_remote_checks && i->owner->unreachable_ms != 0)
         snprintf(out, CHECKS_REASON_MAX, "node %.100s is unreachable", i->owner->name);
     else if (has_only_remote_checks)
         snprintf(out, CHECKS_REASON_MAX, "reported by node %.100s", i->owner->name);
+    else if (finding_rules[i->finding].is_from_silence && !instance_is_overdue(i)) /* It is from the overlay. */
+        snprintf(out, CHECKS_REASON_MAX, "%s", finding_rules[i->finding].text);
     else
         (void)checks_reason(i->checks, out);
     return out;

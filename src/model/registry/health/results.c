@@ -10,6 +10,7 @@
 #include "base/text/cstr.h"
 #include "model/registry/entry.h"
 #include "model/registry/health/check_tags.h"
+#include "model/registry/lease/silence.h"
 #include "model/registry/write/op.h"
 
 /* ── probes ── */
@@ -23,11 +24,7 @@ struct check_result instance_probe_result(const struct instance *i, const struct
                                   .timeout = found->timeout,
                                   .duration_ms = ev->u.probe.duration_ms};
     result.is_inconclusive = check->has_tag && found->is_rate_limited && found->status == CHECK_WARNING;
-    bool is_own_fault = ev->u.probe.is_cut_off && result.kind == FAILURE_TIMEOUT;
-    if (is_own_fault)
-        result.patience_ms = CHECK_PATIENCE_MS;
-    else if (result.status == CHECK_CRITICAL)
-        result.patience_ms = instance_patience_ms(i, check, result.kind);
+    result.is_own_fault = ev->u.probe.is_cut_off && result.kind == FAILURE_TIMEOUT;
     return result;
 }
 
@@ -62,7 +59,9 @@ struct entry *probe_find_entry(const struct registry *r, const struct event *ev)
 
 void probe_apply(struct entry *e, const struct event *ev, struct check_output output, uint64_t now_ms)
 {
-    const struct check_result result = instance_probe_result(&e->pub, ev);
+    struct check_result result = instance_probe_result(&e->pub, ev);
+    if (result.kind == FAILURE_TIMEOUT && e->pub.checks->specs[ev->u.probe.check].is_adaptive)
+        result.spares_tag = check_tags_are_spared(&e->pub, ev->u.probe.check, now_ms);
     apply_result(e, ev->u.probe.check, &result, output, now_ms);
     struct check_state *c = &e->pub.checks->states[ev->u.probe.check];
     if (result.status == CHECK_CRITICAL || ev->u.probe.is_unconfirmed) /* The flag lasts through a recovery. */
@@ -71,6 +70,10 @@ void probe_apply(struct entry *e, const struct event *ev, struct check_output ou
         c->is_refuted = ev->u.probe.is_unconfirmed;
     if (result.status != CHECK_CRITICAL && !c->is_refuted)
         c->has_succeeded = true;
+    if (result.is_own_fault)
+        e->pub.checks->blind_ms = now_ms;
+    if (!probe_is_unanswered(&e->pub.checks->specs[ev->u.probe.check], result.kind, result.timeout))
+        silence_note_reply(&e->pub, now_ms);
 }
 
 /* ── REPORT and TTL check expiry ── */
@@ -167,13 +170,14 @@ static int copy_notes(const char *note, size_t n, char ***out)
     return 0;
 }
 
-static struct check_result reported_result(const struct instance *i, size_t k, const struct check_report *report)
+static struct check_result reported_result(const struct instance *i, size_t k, const struct check_report *report,
+                                           uint64_t now_ms)
 {
     struct check_result result = {.status = report->status, .kind = report->failure, .is_immediate = true};
     if (report->is_provisional) {
         result.is_provisional = true;
         result.duration_ms = report->failing_s * 1000U;
-        result.patience_ms = instance_patience_ms(i, &i->checks->specs[k], result.kind);
+        result.spares_tag = result.kind == FAILURE_TIMEOUT && check_tags_are_spared(i, k, now_ms);
     }
     return result;
 }
@@ -195,7 +199,7 @@ static int update_ttl_checks(struct entry *e, struct ttl_selection s, const stru
         if (!is_selected(e, i, s))
             continue;
         const struct check_output output = {.text = notes[at++], .public_len = report->public_len};
-        const struct check_result result = reported_result(&e->pub, i, report);
+        const struct check_result result = reported_result(&e->pub, i, report, now_ms);
         apply_result(e, i, &result, output, now_ms);
         if (has_reported)
             e->pub.checks->states[i].expiry_ms = now_ms + e->pub.checks->specs[i].interval_ms;
@@ -257,10 +261,10 @@ int report_apply_with_tags(struct registry *r, struct op *op, uint64_t now_ms)
     for (size_t k = 0; k < instance_n_checks(i); k++) {
         struct check_state next = i->checks->states[k];
         if (is_selected(op->entry, k, reported)) {
-            const struct check_result result = reported_result(i, k, &op->report);
+            const struct check_result result = reported_result(i, k, &op->report, now_ms);
             (void)check_step(&next, &i->checks->specs[k], &result, now_ms);
         }
-        if (next.status == CHECK_PASSING)
+        if (check_grants_tag(&next))
             check_tags_add(tags, i->spec, &i->checks->specs[k]);
     }
     int rc = check_tags_prepare(r, op, tags, now_ms);

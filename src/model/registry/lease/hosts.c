@@ -6,14 +6,14 @@
 #include "base/hash.h"
 #include "model/registry/private.h"
 
-#define CLAIMS       4096
-#define MASS_TAIL_MS 15000 /* Clients retry at least every 5 s. */
+#define CLAIMS 4096
 
 struct client_host {
     struct map_node node;
     struct list reportable;
     uint32_t n_instances, n_silent;
     bool is_gone; /* Its last instance has left during a mass silence. It still counts, or that would end by itself. */
+    bool is_remote;
     char name[];
 };
 
@@ -58,6 +58,7 @@ static struct client_host *host_get(struct registry *r, const char *name)
     if (host == NULL)
         return NULL;
     strcpy(host->name, name);
+    host->is_remote = keeper_host_is_remote(name);
     list_push(&r->hosts.reportable, &host->reportable);
     map_insert(&r->hosts.by_name, &host->node, hash);
     return host;
@@ -76,8 +77,13 @@ static void count_host(struct client_hosts *h, const struct client_host *host, i
     if (host->n_instances == 0 && !host->is_gone)
         return;
     h->n_hosts += (uint32_t)change;
-    if (host->n_silent >= host->n_instances)
+    bool is_silent = host->n_silent >= host->n_instances;
+    if (is_silent)
         h->n_silent += (uint32_t)change;
+    if (host->is_remote)
+        h->n_remote += (uint32_t)change;
+    if (host->is_remote && is_silent)
+        h->n_remote_silent += (uint32_t)change;
     if (host->is_gone)
         h->n_gone += (uint32_t)change;
 }
@@ -97,7 +103,7 @@ void hosts_count(struct registry *r, struct service *s, const struct instance_sp
         return;
     if (d == NULL || !spec_has_keeper(d))
         return;
-    if (spec_is_silent(d) && instance_state_is_served(state))
+    if (spec_is_silent(d) && instance_state_is_healthy(state))
         add(&s->n_silent, change);
     struct client_hosts *h = &r->hosts;
     struct client_host *host = host_get(r, spec_keeper_host(d));
@@ -122,11 +128,10 @@ struct silence_counts registry_silence_counts(const struct registry *r)
     return (struct silence_counts){.n_hosts = h->n_hosts, .n_silent = h->n_silent, .is_mass = is_mass};
 }
 
-bool hosts_are_mostly_silent(struct registry *r, uint64_t now_ms)
+void hosts_observe(struct client_hosts *h, uint64_t now_ms)
 {
-    if (registry_silence_counts(r).is_mass)
-        r->hosts.mass_until_ms = now_ms + MASS_TAIL_MS;
-    return now_ms < r->hosts.mass_until_ms || r->hosts.n_writes > 0;
+    if (h->n_remote >= 2 && (h->n_remote_silent == h->n_remote || h->n_writes > 0))
+        h->blind_ms = now_ms;
 }
 
 void registry_report_hosts(struct registry *r, host_report_fn *report, void *arg)

@@ -14,8 +14,9 @@ struct client_hosts {
     struct list reportable;             /* The hosts that are new, silent or unused, or were at the last report. */
     struct claim *claims;               /* A lossy table of the latest registration at each address and port. */
     uint32_t n_hosts, n_silent, n_gone; /* Each includes the next. */
+    uint32_t n_remote, n_remote_silent; /* The first two, without the hosts of the servers. */
     uint32_t n_writes;                  /* Silences that the store has yet to commit. */
-    uint64_t mass_until_ms;             /* See hosts_are_mostly_silent. */
+    uint64_t blind_ms;                  /* When hosts_observe last found the server blind, or 0. */
 };
 
 /* Allocates what hosts_count needs for the spec, until the next registry_report_hosts. Returns 0 or ERR_NOMEM. */
@@ -26,9 +27,10 @@ void hosts_count(struct registry *r, struct service *s, const struct instance_sp
                  int change);
 void hosts_fini(struct client_hosts *h);
 
-/* Returns whether most hosts, and at least two, are silent. It also returns true while silences are being written,
- * which may take seconds if there are thousands, and for a while afterwards, in which the last hosts return. */
-bool hosts_are_mostly_silent(struct registry *r, uint64_t now_ms);
+/* Updates blind_ms. The server is blind while it has several remote clients and hears none of them, and while silences
+ * are being written, which may take seconds if there are thousands. Call it whenever a silent instance is reconciled,
+ * which also happens just before its client's return is stored. */
+void hosts_observe(struct client_hosts *h, uint64_t now_ms);
 
 /* Notes that a client has registered `d`, if its address and port differ from those of `old`, and the request has come
  * from that address. `old` and `actor` may be NULL. */

@@ -44,6 +44,7 @@ void lease_renew(struct registry *r, struct entry *e, bool is_shortened, uint64_
         entry_unbind(r, e); /* The renewal came after the session closed, so do not shorten it. */
     e->pub.deadline_ms = lease_end(r, e, is_shortened, now_ms);
     lease_changed(out, e, old);
+    e->pub.was_heard = true;
     bool has_new_timeout = overdue_restart(e, now_ms);
     if (e->pub.deadline_ms < old || has_new_timeout)
         entry_arm(r, e, now_ms);

@@ -1,8 +1,8 @@
-/* RENEW_TIMEOUT: an instance that the server does not check is critical while its renewal is overdue.
+/* RENEW_TIMEOUT: a client whose renewal is overdue counts as silent, which is evidence for the instance's grade.
  *
- * The client opts in, because only it knows how often it renews. A missing renewal counts as a timeout, so it applies
- * only while the service can spare the instance. Time in which the client could not have renewed does not count: the
- * timeout restarts after a restart or pause of the server, and waits for the next renewal after most adoptions. */
+ * The client opts in, because only it knows how often it renews. Time in which the client could not have renewed does
+ * not count: the timeout restarts after a restart or pause of the server, and waits for the next renewal after most
+ * adoptions. */
 #include "model/registry/lease/overdue.h"
 
 #include <string.h>
@@ -23,11 +23,11 @@ bool overdue_restart(struct entry *e, uint64_t now_ms)
     struct instance_checks *c = e->pub.checks;
     if (c == NULL)
         return false;
-    if (c->n > 0 && spec_is_checked_by_server(c->owner, NULL))
-        return false;
     bool was_running = c->renew_by_ms != 0;
     c->renew_timeout_ms = renew_timeout_ms(e->pub.spec);
     c->is_overdue = false;
+    c->renewed_ms = e->pub.is_silent ? now_ms : 0;
+    c->supported_ms = 0;
     if (c->renew_timeout_ms == 0)
         return false;
     c->renew_by_ms = now_ms + c->renew_timeout_ms;
@@ -40,24 +40,36 @@ static bool is_running(const struct entry *e)
     return e->pub.checks != NULL && e->pub.checks->renew_by_ms != 0;
 }
 
-/* Marks the renewal as overdue, which makes the instance critical, and stops the countdown. */
+/* Marks the renewal as overdue and stops the countdown. */
 static void set_overdue(struct instance_checks *c)
 {
     c->is_overdue = true;
     c->renew_by_ms = 0;
 }
 
-void overdue_restore(struct entry *e, enum instance_state state)
+bool verdict_implies_overdue(const struct instance *i, struct verdict v)
 {
-    if (is_running(e) && state == STATE_CRITICAL)
-        set_overdue(e->pub.checks);
+    bool is_kept = i->is_silent && spec_has_keeper(i->spec);
+    if (!is_kept && renew_timeout_ms(i->spec) == 0)
+        return false;
+    if (finding_rules[v.finding].is_from_silence || v.finding == FINDING_LAST_REPORT)
+        return true;
+    return v.state == STATE_CRITICAL && (is_kept || !spec_has_health_check(i->spec, i->service->policy.check));
 }
 
-void overdue_adopt(struct entry *e, enum instance_state state, const struct owner *previous)
+void overdue_restore(struct entry *e, struct verdict v, uint64_t now_ms)
+{
+    if (e->pub.checks == NULL || !verdict_implies_overdue(&e->pub, v))
+        return;
+    set_overdue(e->pub.checks);
+    if (v.finding == FINDING_SILENT)
+        silence_note_reply(&e->pub, now_ms);
+}
+
+void overdue_adopt(struct entry *e, const struct owner *previous)
 {
     char address[ADDRESS_TEXT_MAX];
     struct instance_checks *c = e->pub.checks;
-    overdue_restore(e, state);
     if (!is_running(e))
         return;
     if (previous->unreachable_ms == 0) { /* The node may be restarting, and its client may know no other. */
@@ -83,18 +95,8 @@ uint64_t overdue_due_ms(const struct entry *e)
     return e->pub.checks->renew_by_ms;
 }
 
-void overdue_postpone(struct entry *e, uint64_t now_ms)
+void overdue_expire(struct entry *e, uint64_t now_ms)
 {
-    e->pub.checks->is_overdue = false;
-    e->pub.checks->renew_by_ms = now_ms + RETRY_MS;
-}
-
-void overdue_expire(struct registry *r, struct entry *e, uint64_t now_ms)
-{
-    if (overdue_due_ms(e) > now_ms)
-        return;
-    if (!silence_defers_overdue(r, e, now_ms) && instance_may_fail_fast(&e->pub, FAILURE_TIMEOUT))
+    if (overdue_due_ms(e) <= now_ms)
         set_overdue(e->pub.checks);
-    else
-        overdue_postpone(e, now_ms);
 }

@@ -1,31 +1,28 @@
-/* RENEW_TIMEOUT. These functions do nothing for an instance that has health checks or lacks the attribute. */
+/* RENEW_TIMEOUT. These functions do nothing for an instance that lacks the attribute. */
 #ifndef MODEL_REGISTRY_LEASE_OVERDUE_H
 #define MODEL_REGISTRY_LEASE_OVERDUE_H
 
 #include "model/registry/entry.h"
 
-/* Returns the spec's RENEW_TIMEOUT, the time without a renewal after which the instance is critical. Returns 0 if it is
- * not set or the instance is permanent. */
+/* Returns the spec's RENEW_TIMEOUT, the time without a renewal after which its client is silent. Returns 0 if it is not
+ * set or the instance is permanent. */
 uint32_t renew_timeout_ms(const struct instance_spec *d);
-/* Restarts the RENEW_TIMEOUT countdown and clears is_overdue, unless the instance has a health check. Returns true if
- * the countdown has started and was not running before, so that the entry's timer needs rearming. */
+/* Restarts the RENEW_TIMEOUT countdown and clears is_overdue. Returns true if the countdown has started and was not
+ * running before, so that the entry's timer needs rearming. */
 bool overdue_restart(struct entry *e, uint64_t now_ms);
-/* Marks the renewal as overdue at once if RENEW_TIMEOUT is counting down and the last known `state` is critical. Call
- * it after overdue_restart for a lease that started without a renewal, as after a restart. */
-void overdue_restore(struct entry *e, enum instance_state state);
-/* Adjusts a running RENEW_TIMEOUT after this node has taken the instance over from `previous`. If the last known
- * `state` is critical, the renewal is overdue at once. If that node's host is reachable, the countdown stops until the
- * next renewal. If it is not, and the instance is on that host, the time for which it has been unreachable is
- * deducted. */
-void overdue_adopt(struct entry *e, enum instance_state state, const struct owner *previous);
+/* Returns whether the client must have been silent for the instance to get this verdict. */
+bool verdict_implies_overdue(const struct instance *i, struct verdict v);
+/* Marks the renewal as overdue at once if the last known verdict implies that. Call it after overdue_restart for a
+ * lease that started without a renewal, as after a restart. */
+void overdue_restore(struct entry *e, struct verdict v, uint64_t now_ms);
+/* Adjusts a running RENEW_TIMEOUT after this node has taken the instance over from `previous`. If that node's host is
+ * reachable, the countdown stops until the next renewal. If it is not, and the instance is on that host, the time for
+ * which it has been unreachable is deducted. */
+void overdue_adopt(struct entry *e, const struct owner *previous);
 /* Makes a running RENEW_TIMEOUT last for at least its full duration from `resumed_ms`, the end of this node's pause. */
 void overdue_extend(struct entry *e, uint64_t resumed_ms);
 /* Returns when the instance's RENEW_TIMEOUT ends, or UINT64_MAX if it is not counting down. */
 uint64_t overdue_due_ms(const struct entry *e);
-/* If RENEW_TIMEOUT has ended, marks the renewal as overdue, which makes the instance critical. If the service cannot
- * spare the instance, it extends the countdown by RETRY_MS instead. */
-void overdue_expire(struct registry *r, struct entry *e, uint64_t now_ms);
-/* Clears is_overdue, and makes RENEW_TIMEOUT end RETRY_MS from now. The entry must have check state. */
-void overdue_postpone(struct entry *e, uint64_t now_ms);
+void overdue_expire(struct entry *e, uint64_t now_ms); /* Marks the renewal as overdue if RENEW_TIMEOUT has ended. */
 
 #endif

@@ -12,17 +12,17 @@
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"
 
-#define SILENT_PERCENT 60 /* Of the time to the first deadline: two missed renewals, and time for a probe. */
-#define EXTENSION_S    10
+#define PROBE_PERCENT  60    /* Of the time to the first deadline: two missed renewals, and time for a probe. */
+#define SILENT_PERCENT 90    /* Of the lease, which leaves time to grade the instance before that ends. */
+#define EXTENSION_MS   10000 /* A revoked token is noticed within this time. */
 
 /* ── beginning and end ── */
 
-/* Returns when the client last renewed the lease, or when this node started it. */
-static uint64_t renewed_ms(const struct entry *e)
+uint64_t silence_renewed_ms(const struct entry *e)
 {
+    if (e->pub.checks != NULL && e->pub.checks->renewed_ms != 0) /* The deadline may have been extended. */
+        return e->pub.checks->renewed_ms;
     uint64_t granted_ms = e->pub.spec->lease_ms + lease_slack(service_of(e)->registry, e);
-    if (e->pub.checks != NULL)
-        granted_ms += e->pub.checks->extended_s * UINT64_C(1000);
     return e->pub.deadline_ms - MIN(granted_ms, e->pub.deadline_ms);
 }
 
@@ -36,11 +36,13 @@ uint64_t silence_due_ms(const struct entry *e)
     bool is_overlaid = e->pub.state == STATE_CRITICAL && e->pub.overlaid != STATE_NONE;
     if (is_overlaid) /* A write would end the overlay, and serve the instance again. */
         return UINT64_MAX;
+    if (instance_is_overdue(&e->pub)) /* The overlay has found that during an outage. */
+        return 0;
     uint64_t limit_ms = d->lease_ms;
     if (renew_timeout_ms(d) != 0)
         limit_ms = MIN(limit_ms, renew_timeout_ms(d));
-    uint64_t since_ms = MAX(renewed_ms(e), service_of(e)->registry->resumed_ms); /* A pause rejects renewals. */
-    return since_ms + limit_ms * SILENT_PERCENT / 100;
+    uint64_t since_ms = MAX(silence_renewed_ms(e), service_of(e)->registry->resumed_ms); /* A pause rejects renewals. */
+    return since_ms + limit_ms * PROBE_PERCENT / 100;
 }
 
 /* Returns the value of SILENT, which says how the server can confirm the instance. */
@@ -52,7 +54,7 @@ static const char *choose_evidence(const struct instance *i)
     bool has_default_check = d->n_checks == 0 && i->service->policy.check != NULL; /* A probe would replace it. */
     if (has_default_check || d->n_checks == SPEC_CHECKS_MAX)
         return SILENT_UNPROBED;
-    return instance_is_healthy(i) && spec_may_accept_tcp(d) ? SILENT_PROBED : SILENT_UNPROBED;
+    return i->has_passed && spec_may_accept_tcp(d) ? SILENT_PROBED : SILENT_UNPROBED;
 }
 
 struct silent_edit {
@@ -93,153 +95,107 @@ int silence_end(const struct entry *e, struct instance_spec **out)
 
 /* ── evidence ── */
 
-/* Returns the state of the instance's port probe, or NULL if this node runs none. */
-static const struct check_state *port_probe_of(const struct instance *i)
+uint64_t silence_limit_ms(const struct instance *i)
 {
-    if (instance_n_checks(i) == 0 || !spec_has_port_probe(i->spec))
-        return NULL;
-    return &i->checks->states[i->checks->n - 1];
+    if (!i->is_silent || i->owner != NULL || i->checks == NULL || !spec_has_keeper(i->spec))
+        return UINT64_MAX;
+    uint64_t since_ms = MAX(i->checks->renewed_ms, const_service_entry_of(i->service)->registry->resumed_ms);
+    return since_ms + (uint64_t)i->spec->lease_ms * SILENT_PERCENT / 100;
 }
 
-static bool is_heard(const struct instance *i)
+void silence_note_reply(struct instance *i, uint64_t now_ms)
 {
-    return !i->is_silent;
+    if (i->is_silent && i->checks->replied_ms == 0)
+        i->checks->replied_ms = now_ms;
 }
 
-/* Returns whether the latest result of a health check is a failure, among the agent's checks or the server's. */
-static bool has_failing_check(const struct instance *i, bool is_delegated)
+static bool is_unanswered(const struct instance *i)
 {
-    for (size_t k = 0; k < instance_n_checks(i); k++) {
+    if (!i->is_silent || i->checks->replied_ms != 0)
+        return false;
+    for (size_t k = 0; k < i->checks->n; k++) {
         const struct check_spec *spec = &i->checks->specs[k];
-        if (spec->is_delegated == is_delegated && !spec->has_tag && i->checks->states[k].fall > 0)
-            return true;
-    }
-    return false;
-}
-
-bool silence_is_in_doubt(const struct instance *i)
-{
-    return i->is_silent && has_failing_check(i, false);
-}
-
-/* Returns whether this node has reason to believe that a healthy instance works. */
-static bool is_confirmed(const struct instance *i)
-{
-    if (is_heard(i))
-        return true;
-    if (i->owner != NULL) /* See silence_is_in_doubt. */
-        return i->state == STATE_PASSING && strcmp(attribute_text(i->spec, ATTRIBUTE_SILENT), SILENT_UNPROBED) != 0;
-    for (size_t k = 0; k < instance_n_checks(i); k++) {
         const struct check_state *c = &i->checks->states[k];
-        if (i->checks->specs[k].type != CHECK_TTL && c->has_succeeded && c->fall == 0)
+        if (spec->type != CHECK_TTL && probe_is_unanswered(spec, c->kind, c->timeout))
             return true;
     }
     return false;
 }
 
-/* Returns whether one of the instance's names has nothing better than unconfirmed instances. */
-static bool is_last_resort(const struct instance *i)
+static bool is_silent(const struct instance *i, uint64_t now_ms)
 {
-    bool has_other_cluster = i->service->policy.failover[0] != 0;
-    return !has_other_cluster && instance_is_last_of_a_name(i, is_confirmed);
-}
-
-/* Returns whether the instances of clients that are heard could replace this one: they are half of the service, and
- * have its tags. If other silent instances counted, they would leave one by one until only one was left. */
-static bool can_spare(const struct instance *i)
-{
-    const struct service *s = i->service;
-    int64_t n_heard = (int64_t)s->n_served - s->n_silent;
-    return 2 * n_heard >= (int64_t)s->n_served + s->n_failed && !instance_is_last_of_a_name(i, is_heard);
-}
-
-/* Returns whether the result of the port probe, or the lack of one, is enough to keep the instance. An open port is
- * weak evidence, because another program may have it by now. */
-static bool is_port_sufficient(const struct instance *i, bool is_mass_silence)
-{
-    const struct check_state *port = port_probe_of(i);
-    if (port == NULL)
-        return is_mass_silence && is_last_resort(i);
-    bool awaits_probe = port->rise == 0 && port->fall == 0; /* Thousands of first probes take some seconds. */
-    if (port->has_succeeded || awaits_probe)
-        return is_mass_silence || !can_spare(i);
-    return port->kind != FAILURE_REFUSED && is_mass_silence && is_last_resort(i);
-}
-
-const char *instance_silence_reason(const struct instance *i)
-{
-    if (spec_is_from_consul(i->spec))
-        return SILENT_CONSUL_REASON;
-    if (!spec_has_port_probe(i->spec))
-        return attribute_silent_reason(attribute_text(i->spec, ATTRIBUTE_SILENT));
-    bool is_mass_silence = registry_silence_counts(const_service_entry_of(i->service)->registry).is_mass;
-    if (is_mass_silence && is_confirmed(i))
-        return "its client is silent; it stays because its port is open and most hosts are silent";
-    if (is_mass_silence)
-        return "its client is silent, like most, and its port does not respond; it stays if nothing better is left";
-    if (!is_confirmed(i))
-        return "its client is silent, and its port does not respond; it is about to leave";
-    if (can_spare(i))
-        return "its client is silent; it is about to leave, because other instances can replace it";
-    return "its client is silent; it stays because its port is open and it cannot be spared";
-}
-
-/* Returns whether a silent instance is to stay registered. */
-static bool should_stay(struct registry *r, struct entry *e, uint64_t now_ms)
-{
-    const struct instance *i = &e->pub;
-    struct instance_checks *checks = i->checks;
-    if (spec_is_from_consul(i->spec)) /* No client would register it again, so it outlasts a failure of its probe. */
-        return checks->extended_s < SILENCE_MAX_S;
-    bool is_mass_silence = hosts_are_mostly_silent(r, now_ms);
-    bool is_healthy = instance_is_healthy(i) && instance_state_is_served(entry_health(e, now_ms));
-    if (!is_healthy || has_failing_check(i, true)) /* The agent's last word outweighs an open port. */
-        return false;
-    if (registrant_is_revoked(i) || checks->extended_s >= SILENCE_MAX_S)
-        return false;
-    if (spec_is_checked_by_server(i->spec, i->service->policy.check))
+    const struct instance_checks *c = i->checks;
+    if (c->is_overdue || silence_limit_ms(i) <= now_ms)
         return true;
-    checks->is_reassigned |= hosts_have_rival_claim(r, i->spec, renewed_ms(e));
-    return !checks->is_reassigned && is_port_sufficient(i, is_mass_silence);
+    /* An adoption stops RENEW_TIMEOUT, because the client may know no other node. That does not explain a dead host. */
+    bool is_stopped = c->renew_timeout_ms != 0 && c->renew_by_ms == 0;
+    return is_stopped && now_ms >= c->renewed_ms + c->renew_timeout_ms && is_unanswered(i);
 }
 
-/* ── effects ── */
-
-bool silence_defers_overdue(struct registry *r, struct entry *e, uint64_t now_ms)
+void silence_add_evidence(const struct instance *i, uint64_t now_ms, struct evidence *ev)
 {
-    return e->pub.is_silent && should_stay(r, e, now_ms);
+    const struct entry *e = const_entry_of(i);
+    ev->is_silent = i->checks != NULL && is_silent(i, now_ms);
+    if (!ev->is_silent)
+        return;
+    ev->is_unanswered = is_unanswered(i);
+    if (i->checks->replied_ms != 0)
+        ev->replying_ms = (uint32_t)MIN(now_ms - i->checks->replied_ms, UINT32_MAX);
+    if (!spec_has_keeper(i->spec) || i->owner != NULL)
+        return;
+    ev->is_claimed = hosts_have_rival_claim(service_of(e)->registry, i->spec, silence_renewed_ms(e));
+    if (!i->is_silent && strcmp(choose_evidence(i), SILENT_PROBED) == 0) /* The write that adds the probe is late. */
+        ev->port.sign = SIGN_PENDING;
 }
 
-void silence_update_lease(struct registry *r, struct entry *e, uint64_t now_ms, struct effects *out)
+/* ── the lease ── */
+
+/* Returns whether the lease of a silent instance counts as renewed now. */
+static bool is_supported(const struct instance *i, bool is_blind, uint64_t now_ms)
+{
+    if (spec_is_from_consul(i->spec)) /* No client would register it again, so it outlasts a failure of its probe. */
+        return true;
+    enum grade grade = instance_grade(i);
+    if (!is_silent(i, now_ms))
+        return false;
+    if (grade == GRADE_UP) /* Without a check, it only waits for its new grade to be stored. */
+        return spec_is_checked_by_server(i->spec, i->service->policy.check);
+    if (is_blind && grade != GRADE_DOWN && finding_rules[i->finding].is_from_silence)
+        return true; /* Its names may need it in a moment, when the others count as silent too. */
+    return grade == GRADE_DOUBTFUL && instance_would_be_named(i, grade);
+}
+
+/* Returns whether only the overlay has the silence, because etcd is full. That does not keep leases from expiring. */
+static bool is_silent_in_overlay(const struct registry *r, const struct instance *i)
+{
+    if (!instance_is_overdue(i) || i->overlaid == STATE_NONE)
+        return false;
+    return spec_has_keeper(i->spec) && nodes_may_use(r->nodes, FEATURE_GRADES);
+}
+
+void silence_review(const struct registry *r, struct entry *e, uint64_t now_ms)
+{
+    struct instance *i = &e->pub;
+    struct instance_checks *c = i->checks;
+    bool is_unstored = !i->is_silent && is_silent_in_overlay(r, i);
+    if ((!i->is_silent && !is_unstored) || i->owner != NULL || i->state == STATE_LOST)
+        return;
+    c->renewed_ms = silence_renewed_ms(e);
+    c->blind_ms = MAX(c->blind_ms, r->hosts.blind_ms);
+    bool may_be_blind = c->blind_ms == now_ms || is_unstored; /* If not, the overlay takes the instance down. */
+    if (is_supported(i, may_be_blind, now_ms) && now_ms < c->renewed_ms + SILENCE_MAX_S * UINT64_C(1000))
+        c->supported_ms = now_ms;
+}
+
+void silence_extend_lease(struct entry *e, uint64_t now_ms, struct effects *out)
 {
     struct instance *i = &e->pub;
     uint64_t old_ms = i->deadline_ms;
-    if (!i->is_silent || i->state == STATE_LOST)
+    if (old_ms > now_ms || i->state == STATE_LOST || i->checks == NULL || i->checks->supported_ms == 0)
         return;
-    bool has_expired = old_ms <= now_ms;
-    if (!has_expired && i->checks->extended_s == 0)
+    uint64_t end_ms = i->checks->supported_ms + i->spec->lease_ms;
+    if (end_ms <= now_ms || registrant_is_revoked(i))
         return;
-    if (!should_stay(r, e, now_ms)) {
-        i->deadline_ms = MIN(old_ms, now_ms);
-    } else if (has_expired) {
-        i->deadline_ms = now_ms + EXTENSION_S * 1000;
-        i->checks->extended_s += EXTENSION_S;
-        lease_changed(out, e, old_ms);
-    }
-}
-
-uint32_t silence_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind,
-                             uint32_t usual_ms)
-{
-    const struct check_state *port = port_probe_of(i);
-    if (spec_is_from_consul(i->spec)) {
-        bool has_closed_port = kind == FAILURE_REFUSED && port != NULL && port->has_succeeded;
-        return !has_closed_port && is_last_resort(i) ? UINT32_MAX : usual_ms; /* A firewall may be the cause. */
-    }
-    bool is_port_probe = port != NULL && strcmp(check->text, PORT_PROBE) == 0;
-    if (is_port_probe && !port->has_succeeded) /* A firewall may be the cause, so the lease decides as usual. */
-        return UINT32_MAX;
-    bool is_mass_silence = registry_silence_counts(const_service_entry_of(i->service)->registry).is_mass;
-    bool may_be_cut_off = kind == FAILURE_TIMEOUT && is_mass_silence;
-    return may_be_cut_off && is_last_resort(i) ? UINT32_MAX : usual_ms;
+    i->deadline_ms = MIN(end_ms, now_ms + EXTENSION_MS);
+    lease_changed(out, e, old_ms);
 }

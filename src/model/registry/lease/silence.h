@@ -1,5 +1,5 @@
-/* Keeps a working instance registered while its client cannot reach the server. This applies only to an instance with
- * the attribute KEEPER. See "Silent clients" in docs/design/registry.md. */
+/* Gathers evidence about an instance whose client has stopped renewing, and keeps it registered while a name has it.
+ * This needs the attribute KEEPER. See "Silent clients" in docs/design/registry.md. */
 #ifndef MODEL_REGISTRY_LEASE_SILENCE_H
 #define MODEL_REGISTRY_LEASE_SILENCE_H
 
@@ -11,16 +11,19 @@ uint64_t silence_due_ms(const struct entry *e);
 int silence_begin(const struct entry *e, struct instance_spec **out) MUST_CHECK;
 int silence_end(const struct entry *e, struct instance_spec **out) MUST_CHECK;
 
-/* Returns whether the instance is silent, and the owner's latest probe of it has failed. It is then `warning` instead
- * of `passing`, so that no node counts on it. */
-bool silence_is_in_doubt(const struct instance *i);
-/* Returns whether the instance is to stay although its RENEW_TIMEOUT has ended. */
-bool silence_defers_overdue(struct registry *r, struct entry *e, uint64_t now_ms);
-/* Extends the expired lease of a silent instance that is to stay, and ends such an extension otherwise. */
-void silence_update_lease(struct registry *r, struct entry *e, uint64_t now_ms, struct effects *out);
+/* Returns when the client last renewed the lease, or when this node started it. */
+uint64_t silence_renewed_ms(const struct entry *e);
 
-/* Returns how long failures of a silent instance's check must last, if `usual_ms` would apply to any other instance. */
-uint32_t silence_patience_ms(const struct instance *i, const struct check_spec *check, enum failure_kind kind,
-                             uint32_t usual_ms);
+/* Returns when a client that is stored as silent counts as such even without RENEW_TIMEOUT, or else UINT64_MAX. */
+uint64_t silence_limit_ms(const struct instance *i);
+/* Notes that the instance's address has replied to a probe, in whatever way. */
+void silence_note_reply(struct instance *i, uint64_t now_ms);
+/* Sets ev->is_silent and the members that depend on it. Call it after adding the checks. */
+void silence_add_evidence(const struct instance *i, uint64_t now_ms, struct evidence *ev);
+/* Counts the lease of a silent instance as renewed if a name has it, or if a blind server cannot judge it. Call it
+ * whenever the entry is reconciled. */
+void silence_review(const struct registry *r, struct entry *e, uint64_t now_ms);
+/* Moves a deadline that has been reached, as far as the lease has counted as renewed. Appends EFFECT_LEASE if so. */
+void silence_extend_lease(struct entry *e, uint64_t now_ms, struct effects *out);
 
 #endif

@@ -8,6 +8,7 @@
 #include "model/registry/entry.h"
 #include "model/registry/health/check_tags.h"
 #include "model/registry/health/checks.h"
+#include "model/registry/health/evidence.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/lease/silence.h"
 #include "model/registry/private.h"
@@ -16,11 +17,12 @@
 #define PACE_MS 100 /* Delay of a health change that waits for others of its author (quota_paces_health). */
 
 /* Returns when a registered instance expires, or its flap suppression, its retention or its RENEW_TIMEOUT ends, or its
- * client counts as silent. While the quota postpones its recovery, that is tried again regularly. */
+ * client counts as silent. While the quota postpones its recovery, or older nodes depend on
+ * the choice of its names, it is looked at regularly. */
 static uint64_t timeout_ms(const struct entry *e, uint64_t now_ms)
 {
     uint64_t end_ms = instance_state_end_ms(&e->pub);
-    if (e->pub.state != STATE_LOST && quota_postpones_recovery(e, now_ms))
+    if (e->pub.state != STATE_LOST && (quota_postpones_recovery(e, now_ms) || entry_may_need_disguise(e)))
         end_ms = now_ms + RETRY_MS;
     if (e->pub.state == STATE_LOST) /* The lease has already expired, and a failed delete waits for its retry. */
         end_ms = MAX(end_ms, (uint64_t)e->retry_ms);
@@ -54,12 +56,13 @@ static uint64_t due_ms(const struct entry *e, uint64_t now_ms)
             return clock_earlier(e->retry_ms, block_end_ms);
         return block_end_ms;
     }
-    bool has_outdated_state = entry_desired_state(e, now_ms) != instance_stored_state(&e->pub);
-    if (has_outdated_state || check_tags_are_outdated(e, now_ms))
+    if (entry_is_outdated(e, now_ms) || check_tags_are_outdated(e, now_ms))
         /* A shortened lease may already have expired. Use the past deadline so that the timing wheel adds no delay. */
         return clock_earlier(now_ms, e->pub.deadline_ms);
     uint64_t due = clock_earlier(timeout_ms(e, now_ms), next_write_ms(e));
-    return clock_earlier(due, checks_due_ms(e));
+    if (e->pub.checks == NULL)
+        return due;
+    return clock_earlier(due, clock_earlier(checks_due_ms(e), evidence_due_ms(&e->pub, now_ms)));
 }
 
 uint64_t entry_due_ms(const struct entry *e, uint64_t now_ms)

@@ -178,16 +178,17 @@ void override_mark_target(struct registry *r, const struct override *o)
 
 /* ── updating marked targets ── */
 
-void override_update_flags(const struct registry *r, struct entry *e)
+void override_update_flags(struct registry *r, struct entry *e)
 {
     struct instance *i = &e->pub;
-    if (r->settings.n_entries[SETTING_OVERRIDE] == 0) { /* the usual case, which needs no formatted address */
-        i->has_override = false;
-        i->is_host_drained = false;
-        return;
+    bool had_override = i->has_override;
+    bool has_any = r->settings.n_entries[SETTING_OVERRIDE] > 0; /* The usual case needs no formatted address. */
+    i->has_override = has_any && find_instance_override(i) != NULL;
+    i->is_host_drained = has_any && find_drain(i) != NULL;
+    if (had_override || i->has_override) { /* Its former priority is no longer known. */
+        i->service->n_at_up_priority = 0;
+        service_choose(r, i->service);
     }
-    i->has_override = find_instance_override(i) != NULL;
-    i->is_host_drained = find_drain(i) != NULL;
 }
 
 int override_refresh(struct registry *r, struct entry *e, const struct actor *actor, uint64_t now_ms,
@@ -203,7 +204,7 @@ int override_refresh(struct registry *r, struct entry *e, const struct actor *ac
     if (!has_drain_changed && !e->is_override_dirty)
         return 0;
     if (has_drain_changed) /* This enters or leaves STATE_MAINTENANCE. */
-        entry_set_state(r, e, instance_stored_state(&e->pub));
+        entry_set_verdict(r, e, instance_stored_verdict(&e->pub));
 
     enum change_kind kind = e->is_override_dirty ? CHANGE_OVERRIDDEN : CHANGE_STATE;
     e->is_override_dirty = false;

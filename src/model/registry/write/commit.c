@@ -13,6 +13,7 @@
 #include "model/registry/health/protection.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/session.h"
+#include "model/registry/lease/silence.h"
 #include "model/registry/private.h"
 #include "model/registry/write/install.h"
 #include "model/registry/write/op.h"
@@ -45,11 +46,11 @@ int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
         return rc;
     op->drains = op_resulting_drains(op);
     if (op->cause == OP_ADOPT || op->cause == OP_SILENCE)
-        op->state = instance_own_state(&e->pub);
+        op->verdict = instance_own_verdict(&e->pub);
     else if (op->drains != 0)
-        op->state = STATE_DRAINING;
+        op->verdict = plain_verdict(STATE_DRAINING);
     else
-        op->state = entry_state_with(e, op->spec, now_ms);
+        op->verdict = entry_verdict_with(e, op->spec, now_ms);
     return 0;
 }
 
@@ -82,7 +83,7 @@ static void count_put(struct registry *r, const struct op *op, enum change_kind 
         r->counts.registers++;
     if (op->cause == OP_RENEW)
         r->counts.renews++;
-    if (kind == CHANGE_STATE && op->state != old_state)
+    if (kind == CHANGE_STATE && op->verdict.state != old_state)
         r->counts.state_changes++;
 }
 
@@ -103,6 +104,7 @@ static void install_put(struct registry *r, struct op *op, uint64_t now_ms)
     struct entry *e = op->entry;
     uint64_t renew_by_ms = e->pub.checks != NULL ? e->pub.checks->renew_by_ms : 0;
     bool was_overdue = instance_is_overdue(&e->pub);
+    uint64_t renewed_ms = op->cause == OP_SILENCE ? silence_renewed_ms(e) : 0;
     entry_install(r, e, op->spec, op->checks, now_ms);
     op->checks = NULL;
     if (op->cause != OP_SILENCE) {
@@ -111,6 +113,7 @@ static void install_put(struct registry *r, struct op *op, uint64_t now_ms)
     }
     e->pub.checks->renew_by_ms = renew_by_ms;
     e->pub.checks->is_overdue = was_overdue;
+    e->pub.checks->renewed_ms = renewed_ms;
 }
 
 void put_apply(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
@@ -125,6 +128,7 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     }
     struct instance_spec *old_spec = e->pub.spec;
     enum instance_state old_state = e->pub.state;
+    enum finding old_finding = e->pub.finding;
     enum change_kind kind = change_kind_between(old_spec, op->spec);
     hosts_note_claim(r, old_spec, op->spec, &op->actor, now_ms);
     install_put(r, op, now_ms);
@@ -138,9 +142,12 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     e->is_unsaved = false;
     e->is_static = op->cause == OP_ADD_STATIC; /* All other registrations are in the store. */
     e->pub.drains = op->drains;
-    entry_set_state(r, e, op->state);
+    e->is_disguised = op->is_disguised;
+    entry_set_verdict(r, e, op->verdict);
     revision_advance(r, update->revision);
-    change_add(r, out, e, kind, old_state)->u.change.old_spec = old_spec;
+    struct effect *change = change_add(r, out, e, kind, old_state);
+    change->u.change.old_spec = old_spec;
+    change->u.change.has_new_finding = e->pub.finding != old_finding;
     protection_update(r, service_of(e), false, now_ms, out);
     count_put(r, op, kind, old_state);
     reply_registered(r, op, out);
@@ -162,7 +169,7 @@ static void delete_failed(struct registry *r, struct op *op, const struct store_
     e->retry_ms = now_ms + RETRY_MS;
     if (op->cause != OP_EXPIRE || old == STATE_LOST)
         return;
-    entry_set_state(r, e, STATE_LOST);
+    entry_set_verdict(r, e, plain_verdict(STATE_LOST));
     e->is_unsaved = true;
     revision_advance(r, 0);
     change_add(r, out, e, CHANGE_STATE, old);
@@ -236,7 +243,7 @@ uint32_t service_safe_s(const struct service_entry *s, uint64_t now_ms)
 static bool has_alternative(const struct service *s)
 {
     bool has_other_cluster = s->policy.failover[0] != 0;
-    return s->n_served > 0 || s->by_state[STATE_STARTING] > 0 || has_other_cluster;
+    return s->n_healthy > 0 || s->by_state[STATE_STARTING] > 0 || has_other_cluster;
 }
 
 void reply_drained(struct registry *r, const struct op *op, uint64_t now_ms, struct effects *out)
@@ -257,17 +264,20 @@ static void change_state(struct registry *r, const struct op *op, uint64_t revis
     struct entry *e = op->entry;
     enum instance_state old = e->pub.state;
     struct instance_spec *old_spec = e->pub.spec;
-    bool has_new_state = op->state != old || e->pub.overlaid != STATE_NONE || op->drains != e->pub.drains;
+    bool has_new_state = op->verdict.state != old || e->pub.overlaid != STATE_NONE || op->drains != e->pub.drains;
+    bool has_new_finding = op->verdict.finding != e->pub.finding;
     bool has_new_tags = op->spec != NULL;
-    if (!has_new_state && !has_new_tags)
+    e->is_disguised = op->is_disguised;
+    if (!has_new_state && !has_new_finding && !has_new_tags)
         return;
     if (has_new_tags)
         check_tags_install(r, e, op->spec, now_ms);
     e->pub.drains = op->drains;
-    entry_set_state(r, e, op->state);
+    entry_set_verdict(r, e, op->verdict);
     revision_advance(r, revision);
     struct effect *change = change_add(r, out, e, change_kind_between(old_spec, e->pub.spec), old);
     change->u.change.old_spec = old_spec;
+    change->u.change.has_new_finding = has_new_finding;
     protection_state_changed(r, e, old, now_ms, out);
     if (has_new_state)
         r->counts.state_changes++;

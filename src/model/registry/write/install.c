@@ -10,6 +10,7 @@
 #include "model/registry/cluster/host.h"
 #include "model/registry/entry.h"
 #include "model/registry/health/checks.h"
+#include "model/registry/health/evidence.h"
 #include "model/registry/health/flap.h"
 #include "model/registry/health/protection.h"
 #include "model/registry/lease/overdue.h"
@@ -76,7 +77,7 @@ static struct check_state *inherit_check(const struct entry *e, const struct ins
         return NULL;
     }
     check_begin(out, spec, now_ms);
-    if (k + 1 == check_owner->n_checks && spec_has_port_probe(check_owner))
+    if (k + 1 == check_owner->n_checks && spec_has_port_probe(check_owner) && spec_is_from_consul(check_owner))
         out->status = CHECK_PASSING; /* The instance is healthy until that probe says otherwise. */
     if (instance_n_checks(&e->pub) == 0)
         return NULL;
@@ -101,52 +102,49 @@ static bool is_new_check(const struct entry *e, struct instance_spec *old_spec, 
 /* Returns the status with which check `k` of `spec` starts if another node has run the checks of `old_spec`. Only the
  * instance's state is known here, and not the results of the single checks. */
 static enum check_status inherited_remote_status(const struct entry *e, struct instance_spec *old_spec,
-                                                 enum instance_state old_state, struct instance_spec *spec, size_t k)
+                                                 struct verdict old, struct instance_spec *spec, size_t k)
 {
+    const struct check_spec *check = &check_owner_for(e, spec)->more->checks[k];
     if (spec_same_checks(old_spec, spec))
-        return check_status_of(old_state);
+        return check_status_of(old, check);
     if (is_new_check(e, old_spec, spec, k))
-        return (enum check_status)check_owner_for(e, spec)->more->checks[k].initial;
-    if (old_state == STATE_PASSING)
+        return (enum check_status)check->initial;
+    if (old.state == STATE_PASSING)
         return CHECK_PASSING;
     return CHECK_NONE; /* The check that failed may be another one. */
 }
 
-void entry_inherit_remote_checks(struct entry *e, struct instance_spec *old_spec, enum instance_state old_state)
+void entry_inherit_remote_checks(struct entry *e, struct instance_spec *old_spec, struct verdict old)
 {
     struct instance_checks *checks = e->pub.checks;
     for (size_t k = 0; k < instance_n_checks(&e->pub); k++) {
-        if (checks->states[k].is_external || checks->specs[k].has_tag)
+        if (checks->states[k].is_external || checks->specs[k].has_tag || check_is_port_probe(checks->owner, k))
             continue;
-        checks->states[k].status = inherited_remote_status(e, old_spec, old_state, e->pub.spec, k);
+        checks->states[k].status = inherited_remote_status(e, old_spec, old, e->pub.spec, k);
         if (!is_new_check(e, old_spec, e->pub.spec, k))
             checks->states[k].is_assumed = false;
     }
 }
 
-enum instance_state entry_state_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms)
+struct verdict entry_verdict_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms)
 {
     if (instance_has_lost_address(&e->pub, spec))
-        return STATE_CRITICAL;
+        return plain_verdict(STATE_CRITICAL);
     const struct instance_spec *check_owner = check_owner_for(e, spec);
     if (check_owner == NULL)
-        return STATE_PASSING;
-    enum instance_state worst = STATE_PASSING;
+        return plain_verdict(STATE_PASSING);
+    struct evidence ev = evidence_begin(&e->pub, now_ms);
     for (size_t i = 0; i < check_owner->n_checks; i++) {
         struct check_state c;
-        if (check_owner->more->checks[i].has_tag)
-            continue;
         (void)inherit_check(e, check_owner, i, now_ms, &c);
         if (e->pub.owner != NULL && !c.is_external)
-            c.status = inherited_remote_status(e, e->pub.spec, instance_own_state(&e->pub), spec, i);
-        enum instance_state health = check_health(&c);
-        if (health == STATE_STARTING)
-            return STATE_STARTING;
-        worst = MAX(health, worst);
+            c.status = inherited_remote_status(e, e->pub.spec, instance_own_verdict(&e->pub), spec, i);
+        evidence_add_check(&ev, check_owner, i, &c, now_ms);
     }
-    if (entry_is_suppressed(e, now_ms))
-        return STATE_HELD;
-    return worst;
+    const struct verdict v = evidence_verdict(&ev);
+    if (v.state != STATE_STARTING && entry_is_suppressed(e, now_ms))
+        return plain_verdict(STATE_HELD);
+    return v;
 }
 
 char *entry_check_tags_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms,
@@ -162,7 +160,7 @@ char *entry_check_tags_with(const struct entry *e, struct instance_spec *spec, u
         if (!check_owner->more->checks[i].has_tag)
             continue;
         (void)inherit_check(e, check_owner, i, now_ms, &c);
-        if (c.status == CHECK_PASSING)
+        if (check_grants_tag(&c))
             check_tags_add(out, spec, &check_owner->more->checks[i]);
     }
     return out;
@@ -259,7 +257,7 @@ static void uninstall(struct registry *r, struct entry *e)
     e->is_unsaved = e->is_static = false;
     e->pub.deadline_ms = 0;
     e->retry_ms = 0;
-    entry_set_state(r, e, STATE_NONE);
+    entry_set_verdict(r, e, plain_verdict(STATE_NONE));
 }
 
 void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out)

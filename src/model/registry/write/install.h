@@ -4,8 +4,8 @@
 
 #include "model/registry/entry.h"
 
-/* Returns the state that the entry would have if `spec` were installed now. */
-enum instance_state entry_state_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms);
+/* Returns the verdict that the entry would have if `spec` were installed now. */
+struct verdict entry_verdict_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms);
 /* Lists the check tags that the entry would have if `spec` were installed now. Returns `out`. */
 char *entry_check_tags_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms,
                             char out[CHECK_TAGS_SIZE]);
@@ -18,8 +18,8 @@ void entry_append(struct registry *r, struct entry *e, uint64_t now_ms);
 void entry_install(struct registry *r, struct entry *e, struct instance_spec *spec, struct instance_checks *checks,
                    uint64_t now_ms);
 /* Sets the status of the installed health checks after a takeover from another node, at which the instance had
- * `old_spec` and `old_state`. A new check gets its `initial=` status. */
-void entry_inherit_remote_checks(struct entry *e, struct instance_spec *old_spec, enum instance_state old_state);
+ * `old_spec` and the verdict `old`. A new check gets its `initial=` status. */
+void entry_inherit_remote_checks(struct entry *e, struct instance_spec *old_spec, struct verdict old);
 /* Sets the node that owns the lease (NULL for this node), and updates the per-node instance counts. */
 void entry_set_owner(struct entry *e, struct owner *owner);
 /* Like entry_set_owner for another node, and also drops the local lease, session and checks. */

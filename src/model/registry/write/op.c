@@ -153,28 +153,21 @@ static bool is_timed_renewal(const struct op *op)
 static void add_cluster_fields(const struct op *op, struct store_op *to)
 {
     const struct instance *i = &op->entry->pub;
-    bool keeps_history = op->kind != STORE_DELETE && op->state != STATE_STARTING;
+    bool keeps_history = op->kind != STORE_DELETE && op->verdict.state != STATE_STARTING;
     to->base = i->revision;
     if (op->kind != STORE_PUT) /* A put makes this node the owner. */
         to->owner = i->owner;
     to->reason = (uint8_t)removal_kind(op);
     to->is_deregistration = op->cause == OP_DEREGISTER;
-    to->has_passed = keeps_history && (i->has_passed || instance_state_is_served(op->state));
+    to->has_passed = keeps_history && (i->has_passed || instance_state_is_healthy(op->verdict.state));
     if (op->actor.token[0] != '\0')
         to->actor = &op->actor;
     to->report = op->report;
+    to->is_disguised = op->is_disguised;
     to->has_lost_address = instance_has_lost_address(i, to->spec);
     to->prefers_takeover = op->kind == STORE_PROXY && is_timed_renewal(op);
-    if (op->kind == STORE_STATE && (op->state == STATE_CRITICAL || op->state == STATE_HELD))
+    if (op->kind == STORE_STATE && (op->verdict.state == STATE_CRITICAL || op->verdict.state == STATE_HELD))
         to->checks = i->checks;
-}
-
-/* Returns whether the write removes a healthy instance, or gives it a state that is not served. */
-static bool takes_out_of_dns(const struct op *op, enum store_op_kind kind)
-{
-    if (!instance_is_healthy(&op->entry->pub))
-        return false;
-    return kind == STORE_DELETE || !instance_state_is_served(op->state);
 }
 
 void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out)
@@ -182,9 +175,7 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
     struct entry *e = op->entry;
     must(e->pending == NULL);
     e->pending = op;
-    op->is_leaving = takes_out_of_dns(op, kind);
-    if (op->is_leaving)
-        e->pub.service->n_leaving++;
+    op->is_disguised = kind != STORE_DELETE && entry_is_registered(e) && entry_needs_disguise(e, op->verdict);
     struct instance_spec *d = op->spec != NULL ? op->spec : e->pub.spec;
     struct store_op *to = &op_send(r, op, kind, out)->u.persist;
     quota_reserve(r, op);
@@ -192,7 +183,8 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
     to->id = d != NULL ? d->id : e->folded;
     if (kind == STORE_PUT || kind == STORE_STATE)
         to->spec = d;
-    to->state = (uint8_t)op->state;
+    to->state = (uint8_t)op->verdict.state;
+    to->finding = (uint8_t)op->verdict.finding;
     to->drains = op->drains;
     to->hold_ms = op->hold_ms;
     to->is_forced = op->cause == OP_REPORT || op_is_internal(op);
@@ -208,7 +200,4 @@ void op_untrack(struct registry *r, struct op *op)
     quota_unreserve(r, op);
     if (op->entry != NULL)
         op->entry->pending = NULL;
-    if (op->is_leaving)
-        op->entry->pub.service->n_leaving--;
-    op->is_leaving = false;
 }

@@ -49,10 +49,10 @@ struct op {
     enum op_cause cause;
     struct actor actor; /* Empty unless a client requested the operation. */
     uint64_t request;
-    enum instance_state state; /* The state to write, together with drains. */
-    uint32_t drains;           /* enum drain */
-    bool is_leaving;           /* Counted in the service's n_leaving while in flight. */
-    enum store_op_kind kind;   /* Set when the operation is sent to the store. */
+    struct verdict verdict;  /* To be written, together with the next two. */
+    uint32_t drains;         /* enum drain */
+    bool is_disguised;       /* See struct store_op. */
+    enum store_op_kind kind; /* Set when the operation is sent to the store. */
     uint64_t ticket;
     struct quota_reservation reservation;
     struct instance_spec *spec;     /* Reference to the spec to write (REGISTER, RENEW if lost, new check tags). */
@@ -104,7 +104,7 @@ void put_release(struct registry *r, struct op *op);
 struct op *op_pop_waiting(struct op *op);
 
 /* Makes `op` the pending operation of its entry, which must have none, and appends the EFFECT_PERSIST that sends it to
- * the store. If it will take a healthy instance out of DNS, it counts in the service's n_leaving. */
+ * the store. */
 void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out);
 /* Assigns a ticket to `op` and appends an EFFECT_PERSIST without instance data. `op` need not have an entry. */
 struct effect *op_send(struct registry *r, struct op *op, enum store_op_kind kind, struct effects *out);

@@ -145,7 +145,7 @@ void op_restart(struct registry *r, struct op *op, uint64_t now_ms, struct effec
 /* Returns whether the store lacks the state or the check tags that the entry's lease and checks now call for. */
 static bool needs_state_write(const struct entry *e, uint64_t now_ms)
 {
-    if (entry_desired_state(e, now_ms) != instance_stored_state(&e->pub))
+    if (entry_is_outdated(e, now_ms))
         return true;
     if (e->is_unsaved && e->retry_ms <= now_ms)
         return true;
@@ -187,7 +187,11 @@ static int prepare_due_change(struct registry *r, struct op *op, uint64_t now_ms
 static int start_due_change(struct registry *r, struct entry *e, struct op **spare, uint64_t now_ms,
                             struct effects *out)
 {
-    if (r->is_paused || entry_due_ms(e, now_ms) > now_ms)
+    if (r->is_paused)
+        return 0;
+    silence_review(r, e, now_ms);
+    remove_postpone(e, now_ms);
+    if (entry_due_ms(e, now_ms) > now_ms)
         return 0;
     if (*spare == NULL) {
         int rc = op_new(OP_STATE, e, NULL, spare);
@@ -198,18 +202,17 @@ static int start_due_change(struct registry *r, struct entry *e, struct op **spa
     int rc = checks_expire(e, now_ms);
     if (rc != 0)
         return rc;
-    overdue_expire(r, e, now_ms);
-    if (r->options.is_shared)
-        checks_reconsider(e, now_ms);
-    silence_update_lease(r, e, now_ms, out);
+    size_t n_effects = out->n;
+    overdue_expire(e, now_ms);
+    silence_extend_lease(e, now_ms, out);
     enum op_cause cause;
     if (!find_due_change(e, now_ms, &cause))
         return 0;
     struct op *op = *spare;
     op->cause = cause;
     rc = prepare_due_change(r, op, now_ms);
-    if (rc != 0 && has_expired_check)
-        return 0; /* The expiry was a change. The timer retries the write in either case. */
+    if (rc != 0 && (has_expired_check || out->n > n_effects))
+        return 0; /* That was a change. The timer retries the write in either case. */
     if (rc != 0)
         return ERR_NOMEM;
     *spare = NULL;
@@ -217,10 +220,10 @@ static int start_due_change(struct registry *r, struct entry *e, struct op **spa
     if (cause == OP_SILENCE) {
         op_persist(r, op, STORE_PUT, out);
     } else if (cause == OP_STATE) {
-        op->state = flap_next_state(r, e, now_ms);
+        op->verdict = flap_next_verdict(r, e, now_ms);
         op_write_state(r, op, now_ms, out);
     } else {
-        op->state = instance_own_state(&e->pub);
+        op->verdict = instance_own_verdict(&e->pub);
         op_persist(r, op, STORE_DELETE, out);
     }
     return 0;
@@ -255,6 +258,8 @@ int entry_reconcile(struct registry *r, struct entry *e, struct op *spare, uint6
 {
     if (spare != NULL)
         start_waiting(r, e, spare, now_ms, out);
+    if (e->pub.is_silent)
+        hosts_observe(&r->hosts, now_ms);
     if (r->resumed_ms != 0)
         entry_extend_after_pause(r, e, out);
     int rc = 0;

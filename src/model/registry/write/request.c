@@ -118,7 +118,7 @@ static bool has_pending_removal(const struct entry *e)
     const struct op *op = e->pending;
     if (op == NULL)
         return false;
-    return op->kind == STORE_DELETE || (op->kind == STORE_STATE && op->state == STATE_LOST);
+    return op->kind == STORE_DELETE || (op->kind == STORE_STATE && op->verdict.state == STATE_LOST);
 }
 
 /* Returns whether a renewal only has to move the deadline. Otherwise it needs an operation, to wait for earlier

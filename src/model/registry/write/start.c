@@ -29,11 +29,11 @@ static void write_drains(struct registry *r, struct op *op, uint64_t now_ms, str
     struct entry *e = op->entry;
     op->drains = op_resulting_drains(op);
     if (e->pub.state == STATE_LOST)
-        op->state = STATE_LOST;
+        op->verdict = plain_verdict(STATE_LOST);
     else if (op->drains != 0)
-        op->state = STATE_DRAINING;
+        op->verdict = plain_verdict(STATE_DRAINING);
     else
-        op->state = entry_health(e, now_ms);
+        op->verdict = entry_health(e, now_ms);
     op_write_state(r, op, now_ms, out);
 }
 
@@ -255,10 +255,10 @@ static int report_start(struct registry *r, struct op *op, uint64_t now_ms, stru
     int rc = report_apply_with_tags(r, op, now_ms);
     if (rc != 0)
         return rc;
-    op->state = flap_next_state(r, e, now_ms);
+    op->verdict = flap_next_verdict(r, e, now_ms);
     op->drains = e->pub.drains;
     bool has_new_tags = op->spec != NULL;
-    if (has_new_tags || op->state != instance_stored_state(&e->pub)) {
+    if (has_new_tags || !verdict_equal(op->verdict, instance_stored_verdict(&e->pub))) {
         op_write_state(r, op, now_ms, out);
         return 0;
     }

@@ -56,7 +56,7 @@ static struct member_cursor member_seek(const struct member_list *list, uint64_t
 /* Returns true if the flags include one of the filter's states and, if it names any, one of its address families. */
 static bool has_flags(uint8_t flags, struct member_filter f)
 {
-    if ((flags & f.states) == 0)
+    if ((flags & f.members.states) == 0)
         return false;
     return f.families == 0 || (flags & f.families) != 0;
 }
@@ -72,6 +72,8 @@ static bool passes(member_slot slot, struct member_filter f)
 size_t member_collect(struct member_cursor *at, struct member_filter f, const struct member **out, size_t max)
 {
     size_t n = 0;
+    if (f.members.min_priority != 0 && at->chunk == 0 && at->slot == 0)
+        *at = member_seek(at->list, (uint64_t)f.members.min_priority << 48);
     for (; at->chunk < at->list->n_chunks; at->chunk++, at->slot = 0) {
         const struct member_chunk *c = at->list->chunks[at->chunk];
         uint32_t i = at->slot;
@@ -95,6 +97,16 @@ member_slot member_next(struct member_cursor *at, struct member_filter f)
     return at->list->chunks[at->chunk]->slots[at->slot - 1]; /* The cursor has just passed it. */
 }
 
+struct name_tally member_list_tally(const struct member_list *list)
+{
+    struct name_tally tally = list->tally;
+    struct member_cursor at = {.list = list};
+    if (name_needs_priority(&tally))
+        tally.up_priority =
+            slot_member(member_next(&at, (struct member_filter){.members.states = MEMBER_UP}))->priority;
+    return tally;
+}
+
 struct member_slots member_list_first(const struct member_list *list, size_t max)
 {
     if (list->n_chunks == 0)
@@ -107,7 +119,7 @@ struct instance *member_next_instance(struct member_cursor *at)
 {
     if (at->list == NULL)
         return NULL;
-    member_slot slot = member_next(at, (struct member_filter){.states = MEMBER_ANY_STATE});
+    member_slot slot = member_next(at, (struct member_filter){.members = EVERY_MEMBER});
     if (slot == 0)
         return NULL;
     const struct member_chunk *c = at->list->chunks[at->chunk];
@@ -207,11 +219,10 @@ static void count_slot(struct member_list *list, member_slot slot, int sign)
         return;
     uint8_t flags = slot_flags(slot);
     list->n += (uint32_t)sign;
-    if ((flags & MEMBER_HEALTHY) != 0)
-        list->n_healthy += (uint32_t)sign;
+    name_count(&list->tally, slot_grade(slot), sign);
     if ((flags & MEMBER_FAILED) != 0)
         list->n_failed += (uint32_t)sign;
-    if ((flags & MEMBER_STARTING) != 0)
+    if ((slot & MEMBER_STARTING) != 0)
         list->n_starting += (uint32_t)sign;
     if ((flags & MEMBER_REGIONAL) != 0)
         list->n_regional += (uint32_t)sign;

@@ -39,7 +39,7 @@ struct member { /* Immutable except for expiry_ms. */
     struct member_extra extra[]; /* One element if has_extra is set. */
 };
 
-#define MEMBER_POINTER_MASK ((UINT64_C(1) << 48) - 1)
+#define MEMBER_POINTER_MASK ((UINT64_C(1) << 48) - 4)
 
 /* Returns the sort key of lists: by priority, then in registration order. */
 static inline uint64_t member_key(const struct member *m)
@@ -71,17 +71,24 @@ static inline uint64_t member_expiry_ms(const struct member *m)
 /* A slot has these flags in bits 48 to 55, the region number (nameserver/answer/db/regions.h) above, and the pointer
  * below. */
 enum member_flag {
-    MEMBER_HEALTHY = 1, /* Exactly one of the first three is set. */
-    MEMBER_FAILED = 2,  /* Served in protection mode. */
-    MEMBER_OTHER = 4,
-    MEMBER_STARTING = 8,
-    MEMBER_EXPECTED = 16, /* Healthy now or earlier, so it counts towards its region's capacity. */
-    MEMBER_V4 = 32,       /* Has an address of this family, at least for the clients of one region. */
+    MEMBER_UP = 1 << GRADE_UP, /* Exactly one of the first five is set. */
+    MEMBER_DOUBTFUL = 1 << GRADE_DOUBTFUL,
+    MEMBER_LAST_RESORT = 1 << GRADE_LAST_RESORT,
+    MEMBER_FAILED = 8, /* Down, but served in protection mode. */
+    MEMBER_OTHER = 16,
+    MEMBER_V4 = 32, /* Has an address of this family, at least for the clients of one region. */
     MEMBER_V6 = 64,
     MEMBER_REGIONAL = 128, /* Has a region, or an address for the clients of one region. */
 };
-#define MEMBER_ANY_STATE  (MEMBER_HEALTHY | MEMBER_FAILED | MEMBER_OTHER)
+#define MEMBER_ANY_STATE  (2 * MEMBER_OTHER - 1)
 #define MEMBER_ANY_FAMILY (MEMBER_V4 | MEMBER_V6)
+
+/* No scan selects by these, so they are in the two low bits of the pointer. */
+enum member_mark {
+    MEMBER_STARTING = 1,
+    MEMBER_EXPECTED = 2, /* Healthy now or earlier, so it counts towards its region's capacity. */
+};
+#define MEMBER_ANY_MARK (MEMBER_STARTING | MEMBER_EXPECTED)
 
 typedef uint64_t member_slot; /* 0 means no member. */
 
@@ -100,6 +107,11 @@ static inline uint8_t slot_flags(member_slot slot)
     return (uint8_t)(slot >> 48);
 }
 
+static inline enum grade slot_grade(member_slot slot)
+{
+    return (enum grade)__builtin_ctz(slot_flags(slot) | 1U << GRADE_DOWN);
+}
+
 static inline uint8_t slot_region(member_slot slot)
 {
     return (uint8_t)(slot >> 56);
@@ -112,6 +124,12 @@ struct member_plan { /* The regions that serve each region's clients. */
     struct regions *regions;
     uint8_t shares[]; /* The result of spillover_plan. */
 };
+
+struct member_selection { /* The members that have one of the member_flag `states`, and no lower priority value. */
+    uint8_t states;
+    uint16_t min_priority;
+};
+#define EVERY_MEMBER ((struct member_selection){.states = MEMBER_ANY_STATE})
 
 struct member_list {
     union {
@@ -126,9 +144,10 @@ struct member_list {
     uint32_t ttl_s;
     uint8_t failover[FAILOVER_MAX];
     uint16_t max_answers;
-    uint8_t states;                                                /* The member_flag states that are in responses. */
+    struct member_selection served;                                /* The members that are in responses. */
     uint8_t is_hidden : 1, is_nxdomain : 1, answer : 2, order : 2; /* is_nxdomain: see struct response_template. */
-    uint32_t n, n_healthy, n_failed, n_starting, n_regional;
+    struct name_tally tally; /* Its up_priority is not kept up to date; see member_list_tally. */
+    uint32_t n, n_failed, n_starting, n_regional;
     uint32_t n_weighted;                 /* Members whose weight asks for balancing; see member_list_is_weighted. */
     uint64_t n_chunks : 24, weight : 40; /* `weight` is the sum of the members' weights. */
     uint64_t weight_squares;             /* The sum of their squares, which shows whether they are all equal. */
@@ -157,21 +176,29 @@ static inline const struct member_list *name_list(const struct member_name *name
     return atomic_load_explicit(&name->list, memory_order_acquire);
 }
 
-/* Returns the number of healthy members, plus the failed ones while protection mode serves them. Members that are
- * served only because of on_empty = all are not counted. */
-static inline uint32_t member_list_count_served(const struct member_list *list)
+/* Returns the number of members that have not failed, or that protection mode serves. If it is 0, the name has last
+ * resorts at best. */
+static inline uint32_t member_list_count_usable(const struct member_list *list)
 {
+    uint32_t n = list->tally.n[GRADE_UP] + list->tally.n[GRADE_DOUBTFUL];
     if (list->protection_end_ms != 0)
-        return list->n_healthy + list->n_failed;
-    return list->n_healthy;
+        return n + list->tally.n[GRADE_LAST_RESORT] + list->n_failed;
+    return n;
+}
+
+/* Returns whether the name serves no member, unless on_empty = all adds them. */
+static inline bool member_list_is_empty(const struct member_list *list)
+{
+    return member_list_count_usable(list) == 0 && list->tally.n[GRADE_LAST_RESORT] == 0;
 }
 
 /* ── reading ── */
 
-/* Selects the members that have one of `states`, one of `families` unless that is 0, and no region other than `region`
- * unless that is 0. */
+/* Selects those of `members` that have one of `families` unless that is 0, and no region other than `region` unless
+ * that is 0. */
 struct member_filter {
-    uint8_t states, families, region;
+    struct member_selection members;
+    uint8_t families, region;
 };
 
 struct member_cursor { /* Start with only `list` set. */
@@ -194,6 +221,7 @@ struct member_slots {
 };
 /* Returns up to `max` slots from the start of the list, without copying them. They all belong to its first chunk. */
 struct member_slots member_list_first(const struct member_list *list, size_t max);
+struct name_tally member_list_tally(const struct member_list *list); /* Returns the input of name_choose. */
 /* Returns the slot of the member with this key, or 0. `list` may be NULL. */
 member_slot member_find(const struct member_list *list, uint64_t key);
 

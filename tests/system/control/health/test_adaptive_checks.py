@@ -82,10 +82,15 @@ def test_last_instance_stays_in_dns(server):
     wait_until(lambda: check(s, "web", "a")[1] == "connection refused")
     for _ in range(3):
         wait_for_a_probe(s)
-    is_explained = "too few instances would remain" in s.cli("explain", "web", check=False).stdout
-    assert (is_served(s) and is_explained) or time.monotonic() - began > 25
-    s.call("REGISTER", "web", "127.0.0.2", 80, "ID", "spare")
     wait_until(lambda: state(s, "web", "a") == "critical")
+    outputs = [s.cli(*words, check=False).stdout for words in (["explain", "web"], ["ls", "web"], ["doctor"])]
+    if time.monotonic() - began < 25:
+        assert is_served(s) and not s.call("EVENTS", "web")
+        assert "as a last resort" in outputs[0] and "its port has refused connections" in outputs[0]
+        assert "critical, served as last resort" in outputs[1] and "passing" not in outputs[1]
+        assert "web serves only critical instances" in outputs[2]
+    s.call("REGISTER", "web", "127.0.0.2", 80, "ID", "spare")
+    assert not is_served(s)
 
 
 def test_server_that_has_closed_its_listener_leaves_dns(server):

@@ -94,7 +94,7 @@ def test_a_tag_check_does_not_disable_the_renew_timeout(server, pair):
         assert instance(s, "db", "a")["renew_timeout"] == 10
     pair.register(s, "a", "RENEW_TIMEOUT", 1)
     wait_until(lambda: instance(s, "db", "a")["state"] == "critical")
-    assert primaries(s) == []
+    assert not instance(s, "db", "a")["served"] and primaries(s) == [A]  # It is the last resort of its tag.
 
 
 def test_listings_show_the_tag(db):

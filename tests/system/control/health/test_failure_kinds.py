@@ -103,17 +103,15 @@ def test_probes_of_the_agent_through_a_node_that_proxies_them(cluster, access, s
     assert [only_check(c[0], "job", token)["output"] for token in (WRITER, READER)] == ["broken, secret", "broken"]
 
 
-@pytest.mark.parametrize("kind, n_others, tags, patience_s", [("refused", 0, [], 27), ("refused", 1, ["TAG", "t"], 0),
-                                                              ("timeout", 1, ["TAG", "t"], 10), ("timeout", 1, [], 0)])
-def test_reported_duration_decides_like_a_probe(server, kind, n_others, tags, patience_s):
+@pytest.mark.parametrize("kind, grade", [("refused", "last_resort"), ("timeout", "doubtful"), ("error", "doubtful")])
+def test_reported_failure_is_graded_like_a_probe(server, kind, grade):
     s = server()
-    for id in "ab"[:1 + n_others]:
-        s.call("REGISTER", "job", "127.0.0.1", 80, "ID", id, "CHECK", "ttl 1h", *(tags if id == "a" else []))
-        s.call("REPORT", "job", id, "passing")
-    for seconds in range(patience_s + 1):
-        assert listed(s, "job")[0]["state"] == "passing"
+    s.call("REGISTER", "job", "127.0.0.1", 80, "ID", "a", "CHECK", "ttl 1h")
+    for seconds, expected in (3, (grade, True)), (27, ("down", False)):
+        s.call("REPORT", "job", "a", "passing")
         s.call("REPORT", "job", "a", "critical", "FAILURE", kind, "FAILING", seconds)
-    assert listed(s, "job")[0]["state"] == "critical"
+        [row] = listed(s, "job")
+        assert (row["grade"], bool(row["served"])) == expected and row["state"] == "critical"
 
 
 def test_report_options(server):

@@ -125,7 +125,7 @@ def test_gunicorn_worker_with_a_queue(site, tmp_path):
                 assert n_served(site, "web") == 1
         finally:
             is_done.set()
-    assert "critical" not in site.log()
+    assert "grade=down" not in site.log() and not site.call("EVENTS", "web")
 
 
 def test_costly_and_limited_targets_are_probed_rarely(server):

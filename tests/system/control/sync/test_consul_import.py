@@ -260,7 +260,7 @@ def test_ports_that_were_never_open_empty_no_name(importer, consul):
     s = importer()
     wait_addresses(s, "primary.db", ["127.0.0.2"])
     consul.fail()
-    wait_until(lambda: [row["state"] for row in listed(s, "db")] == ["warning"] * 2, what="the probes fail")
+    wait_until(lambda: [row["state"] for row in listed(s, "db")] == ["critical"] * 2, what="the probes fail")
     stays(lambda: addresses(s, "primary.db") == ["127.0.0.2"] and len(addresses(s, "db")) == 2, 5)
     assert len(json.loads(http_request(s, "GET", "/v1/health/service/db?passing")[2])) == 2
 

@@ -43,7 +43,7 @@ struct publish_membership __wrap_publish_listed(const struct publisher *p, const
                                                 const char *label)
 {
     return (struct publish_membership){.is_published = strcmp(label, "taken") != 0,
-                                       .reason = instance_reason(i, (struct served_name){0}),
+                                       .reason = instance_reason(i, served_name_of(i->service)),
                                        .records = LISTED_SRV};
 }
 
@@ -242,7 +242,8 @@ static void instance_shows_its_membership(void **state)
 {
     register_web();
     expect("GET /v1/services/web", 200,
-           "'served':true,'reason':'passing','srv_weight':1,'records':{'':['SRV'],'v1':['SRV']},'draining':false");
+           "'served':true,'reason':'passing','grade':'up',"
+           "'srv_weight':1,'records':{'':['SRV'],'v1':['SRV']},'draining':false");
     assert_null(strstr(f.text, "\"failure\""));
     assert_null(strstr(f.text, "\"cause\""));
     assert_null(strstr(f.text, "\"stopping\""));
@@ -400,23 +401,6 @@ static void passing_includes_protected_instances(void **state)
     i->service->is_protected = false;
 }
 
-static void passing_includes_a_warning_only_if_the_client_is_silent(void **state)
-{
-    struct instance *i = register_web();
-    expect("GET /v1/health/service/web?passing", 200, "'ID':'a'");
-    put("PUT /v1/agent/check/warn/service:a", "");
-    expect("GET /v1/health/service/web?passing", 200, "");
-    assert_string_equal(f.text, "[]");
-    i->is_silent = true;
-    expect("GET /v1/health/service/web?passing=1", 200, "'ID':'a'");
-    i->is_silent = false;
-    put("PUT /v1/agent/check/fail/service:a", "");
-    i->is_silent = true;
-    expect("GET /v1/health/service/web?passing=true", 200, "");
-    assert_string_equal(f.text, "[]");
-    i->is_silent = false;
-}
-
 /* Registers the instance a of web at 10.0.0.5:80 without the HTTP API. */
 static void register_natively(const char *check)
 {
@@ -475,7 +459,6 @@ int main(void)
         TEST(catalog_check_keeps_its_stored_output),
         TEST(check_of_another_node_shows_the_cause_of_the_failure),
         TEST(passing_includes_protected_instances),
-        TEST(passing_includes_a_warning_only_if_the_client_is_silent),
         TEST(inherited_secrets_cannot_be_sent_to_another_port),
         TEST(removed_check_takes_its_description_along),
     };

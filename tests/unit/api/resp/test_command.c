@@ -123,9 +123,10 @@ static void register_accepts_every_option(void **state)
                  "PORT http 80 PORT stats 9/udp CHECK \"ttl 15s\"\n",
                  "*3\r\n$1\r\na\r\n:300\r\n");
     expect("LIST web\n",
-           "*1\r\n*72\r\n$2\r\nid\r\n$1\r\na\r\n$7\r\naddress\r\n$20\r\n10.0.0.5,2001:db8::1\r\n$4\r\nport\r\n"
+           "*1\r\n*74\r\n$2\r\nid\r\n$1\r\na\r\n$7\r\naddress\r\n$20\r\n10.0.0.5,2001:db8::1\r\n$4\r\nport\r\n"
            ":8080\r\n$5\r\nstate\r\n$8\r\nstarting\r\n$6\r\nserved\r\n:0\r\n$6\r\nreason\r\n$8\r\nstarting\r\n"
-           "$11\r\nreason_text\r\n$30\r\nits checks have not passed yet\r\n$10\r\nsrv_weight\r\n:3\r\n"
+           "$11\r\nreason_text\r\n$30\r\nits checks have not passed yet\r\n$5\r\ngrade\r\n$4\r\ndown\r\n"
+           "$10\r\nsrv_weight\r\n:3\r\n"
            "$7\r\nrecords\r\n*0\r\n$8\r\ndraining\r\n:0\r\n$18\r\n"
            "state_remaining_ms\r\n:0\r\n$8\r\nlease_ms\r\n:300000\r\n$5\r\nowner\r\n$-1\r\n$12\r\n"
            "remaining_ms\r\n:300000\r\n$13\r\nregistered_ms\r\n:0\r\n$8\r\nrevision\r\n:1001\r\n$4\r\nfile\r\n"
@@ -149,7 +150,7 @@ static void regions_are_validated_and_listed(void **state)
     expect_start(
         "REGISTER web 10.0.0.5 80 ID a REGION EU_west-1a ADDR office 203.0.113.7 ADDR us 203.0.113.8,2001:db8::8\n",
         "*3\r\n");
-    expect_has("LIST web\n", "*1\r\n*70\r\n");
+    expect_has("LIST web\n", "*1\r\n*72\r\n");
     expect_has("LIST web\n", "$6\r\nregion\r\n$10\r\neu-west-1a\r\n"
                              "$16\r\nregion_addresses\r\n*4\r\n$6\r\noffice\r\n$11\r\n203.0.113.7\r\n"
                              "$2\r\nus\r\n$23\r\n203.0.113.8,2001:db8::8\r\n$4\r\nnode\r\n");
@@ -332,7 +333,7 @@ static void hello_chooses_the_protocol(void **state)
     expect_start("HELLO 3 SETNAME me\n", "%9\r\n$6\r\nserver\r\n");
     expect("CLIENT GETNAME\n", "$2\r\nme\r\n");
     expect_start("REGISTER web 10.0.0.5 80 ID a META k v\n", "*3");
-    expect_start("LIST web\n", "*1\r\n%35\r\n$2\r\nid\r\n");
+    expect_start("LIST web\n", "*1\r\n%36\r\n$2\r\nid\r\n");
     expect_has("LIST web\n", "$4\r\nmeta\r\n%1\r\n");
     expect_has("LIST web\n", "$6\r\nserved\r\n#t\r\n");
     expect_has("LIST web\n", "$8\r\ndraining\r\n#f\r\n");

@@ -44,7 +44,7 @@ static void add(struct format_fixture *b, enum instance_state state, const struc
     struct err e = {.code = 0};
     struct catalog_instance *i = &b->instances[b->service.n++];
     i->state = state;
-    i->is_served = instance_state_is_served(state);
+    i->is_served = instance_state_is_healthy(state);
     if (spec_new(in, &limits, &i->spec, &e) != 0)
         fail_msg("%s", e.text);
     i->srv_weight = i->spec->weight;

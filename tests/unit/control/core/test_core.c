@@ -179,6 +179,15 @@ bool registry_is_idle(const struct registry *r)
     return w.n_submitted == 0;
 }
 
+void registry_set_names(struct registry *r, registry_names_fn *fn, const void *arg)
+{
+}
+
+bool publish_would_choose(const void *publisher, const struct instance *i, enum grade grade)
+{
+    return false;
+}
+
 void publish_effect(struct publisher *p, const struct effect *x)
 {
     append_trace(x->type == EFFECT_LEASE ? "mark-lease " : "mark ");

@@ -45,7 +45,7 @@ static unsigned count_addresses(struct plane_fixture *p)
 static unsigned count_served(const struct plane_fixture *p)
 {
     const struct service *s = registry_service(p->s.registry, "web");
-    return s != NULL ? s->n_served : 0;
+    return s != NULL ? s->n_healthy : 0;
 }
 
 /* Checks that the iteration's changes are published before any reply is delivered, whether it reports success or

@@ -299,7 +299,7 @@ static void two_tags_that_lose_their_holders_are_both_reported(void **state)
     report("c", CHECK_PASSING);
     dns_fixture_remove(&f.dns, "web", "a");
     dns_fixture_remove(&f.dns, "web", "c");
-    expect_after(2 * MINUTE, "0 ops: shortage web/tag leader\n60 ops: shortage web/tag primary\n");
+    expect_after(2 * MINUTE, "60 ops: shortage web/tag primary shortage web/tag leader\n");
 }
 
 int main(void)

@@ -173,23 +173,6 @@ static void test_silent_consul_ttl_is_critical_since_registration(void **state)
     }
 }
 
-static void test_provisional_failure_waits_for_the_patience(void **state)
-{
-    const struct check_spec spec = {.type = CHECK_TTL};
-    struct check_state c = {.status = CHECK_PASSING};
-    struct check_result r = {.status = CHECK_CRITICAL,
-                             .is_immediate = true,
-                             .is_provisional = true,
-                             .duration_ms = 9999,
-                             .patience_ms = 10000};
-    assert_false(check_step(&c, &spec, &r, 50000));
-    assert_true(c.is_provisional);
-    assert_int_equal(c.failing_s, 9);
-    r.duration_ms++;
-    assert_true(check_step(&c, &spec, &r, 90000));
-    assert_int_equal(c.failing_s, FAILING_MAX_S);
-}
-
 static void test_inconclusive_result_keeps_only_an_uncontested_tag(void **state)
 {
     const struct check_spec spec = {.type = CHECK_TTL, .has_tag = true};
@@ -205,28 +188,11 @@ static void test_inconclusive_result_keeps_only_an_uncontested_tag(void **state)
     assert_true(check_step(&c, &spec, &unsure, 0));
 }
 
-static void test_failure_is_fast_until_the_patience_would_have_ended(void **state)
-{
-    const struct check_spec adaptive = {.type = CHECK_TCP, .is_adaptive = true, .rise = 2, .fall = 1};
-    const struct check_spec fixed = {.type = CHECK_TCP, .rise = 2, .fall = 1};
-    const struct check_result refused = {.status = CHECK_CRITICAL, .kind = FAILURE_REFUSED, .patience_ms = 1000};
-    struct check_state c = {.status = CHECK_PASSING};
-    assert_false(check_step(&c, &adaptive, &refused, 5000));
-    assert_false(check_step(&c, &adaptive, &refused, 5999));
-    assert_false(check_has_failed_fast(&c, &adaptive, 5999));
-    assert_true(check_step(&c, &adaptive, &refused, 6000));
-    assert_true(check_has_failed_fast(&c, &adaptive, 4999 + CHECK_PATIENCE_MS));
-    assert_false(check_has_failed_fast(&c, &adaptive, 5000 + CHECK_PATIENCE_MS));
-    assert_false(check_has_failed_fast(&c, &fixed, 6000));
-    assert_false(check_step(&c, &adaptive, &(struct check_result){.status = CHECK_PASSING}, 7000));
-    assert_false(check_has_failed_fast(&c, &adaptive, 7000));
-}
-
 /* A target that alternates between the two kinds of timeout must not postpone its removal for ever. */
 static void test_only_the_first_lost_handshakes_are_discounted(void **state)
 {
     const struct check_spec spec = {.type = CHECK_HTTP, .is_adaptive = true};
-    struct check_result r = {.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .patience_ms = 10000};
+    struct check_result r = {.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT, .is_own_fault = true};
     struct check_state c = {.status = CHECK_PASSING};
     uint64_t now_s = 0;
     for (; now_s < 60; now_s++) {
@@ -234,7 +200,7 @@ static void test_only_the_first_lost_handshakes_are_discounted(void **state)
         if (check_step(&c, &spec, &r, now_s * 1000))
             break;
     }
-    assert_int_equal(now_s, 13);
+    assert_int_equal(now_s, 3 + GRADE_PATIENCE_MS / 1000);
 }
 
 static void assert_command(const struct check_report *report, const char *expected)
@@ -277,9 +243,7 @@ int main(void)
         cmocka_unit_test(test_output_is_truncated),
         cmocka_unit_test(test_allocation_failure),
         cmocka_unit_test(test_silent_consul_ttl_is_critical_since_registration),
-        cmocka_unit_test(test_provisional_failure_waits_for_the_patience),
         cmocka_unit_test(test_inconclusive_result_keeps_only_an_uncontested_tag),
-        cmocka_unit_test(test_failure_is_fast_until_the_patience_would_have_ended),
         cmocka_unit_test(test_only_the_first_lost_handshakes_are_discounted),
         cmocka_unit_test(test_report_has_only_the_options_that_the_server_knows),
     };

@@ -313,8 +313,8 @@ static void failed_write_of_a_silence_is_retried_after_a_second(void **state)
 static void assert_refused(const char *line, bool is_sign_of_life)
 {
     assert_output(line, err_prefix(ERR_UNAVAILABLE));
-    assert_int_equal(instance_take_refused_renewal(instance("a")), is_sign_of_life);
-    assert_false(instance_take_refused_renewal(instance("a")));
+    assert_int_equal(instance_take_heard(instance("a")), is_sign_of_life);
+    assert_false(instance_take_heard(instance("a")));
 }
 
 static void paused_node_remembers_the_renewals_that_it_refuses(void **state)
@@ -338,7 +338,7 @@ static void refused_renewal_is_no_longer_overdue(void **state)
     assert_output("at 11s", "passing -> critical");
     run("pause");
     run("renew web a");
-    assert_int_equal(instance_checked_state(instance("a"), f.now_ms), STATE_PASSING);
+    assert_false(instance_evidence(instance("a"), f.now_ms).is_silent);
 }
 
 static void reply_that_writes_nothing_waits_for_a_current_replica(void **state)
@@ -492,19 +492,6 @@ static void rate_limit_says_nothing_about_a_tag(void **state)
     assert_false(instance_probe_result(instance("a"), &ev).is_inconclusive);
 }
 
-static void node_that_is_cut_off_is_patient_with_timeouts_only(void **state)
-{
-    run("register " WEB_A " check=tcp://");
-    run("register web b 10.0.0.2 80");
-    run("probe web a 0 passing");
-    struct event ev = {.u.probe.result = {.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT}};
-    assert_int_equal(instance_probe_result(instance("a"), &ev).patience_ms, 0);
-    ev.u.probe.is_cut_off = true;
-    assert_int_equal(instance_probe_result(instance("a"), &ev).patience_ms, CHECK_PATIENCE_MS);
-    ev.u.probe.result.kind = FAILURE_ERROR;
-    assert_int_equal(instance_probe_result(instance("a"), &ev).patience_ms, 0);
-}
-
 static void only_a_new_output_counts_as_a_change_of_a_check(void **state)
 {
     run("register " WEB_A " check=\"ttl 1h\"");
@@ -523,17 +510,6 @@ static void report_to_an_unknown_check_names_it(void **state)
     assert_output("report web a passing", "has no ttl check to report to");
 }
 
-static void checks_do_not_end_a_drain_or_restore_a_lost_instance(void **state)
-{
-    run("register " WEB_A " ttl=0");
-    run("register web b 10.0.0.2 80");
-    run("drain web a");
-    run("store failing");
-    run("at 31s");
-    assert_int_equal(instance_checked_state(instance("a"), f.now_ms), STATE_DRAINING);
-    assert_int_equal(instance_checked_state(instance("b"), f.now_ms), STATE_LOST);
-}
-
 /* ── why an instance is served ── */
 
 static void first_reason_that_applies_is_given(void **state)
@@ -547,21 +523,25 @@ static void first_reason_that_applies_is_given(void **state)
         {STATE_PASSING, false, {.is_hidden = true, .is_outranked = true}, REASON_HIDDEN},
         {STATE_PASSING, false, {.is_outranked = true}, REASON_STANDBY},
         {STATE_PASSING, false, {.ignores_health = true}, REASON_PASSING},
-        {STATE_WARNING, false, {0}, REASON_WARNING},
+        {STATE_WARNING, false, {.is_hidden = false}, REASON_WARNING},
         {STATE_CRITICAL, false, {.ignores_health = true, .is_fallback = true}, REASON_ANY_STATE},
         {STATE_CRITICAL, false, {.is_fallback = true}, REASON_ON_EMPTY},
         {STATE_CRITICAL, false, {.is_hidden = true, .is_fallback = true}, REASON_CRITICAL},
-        {STATE_DRAINING, true, {0}, REASON_DRAINING},
-        {STATE_MAINTENANCE, true, {0}, REASON_MAINTENANCE},
-        {STATE_LOST, true, {0}, REASON_LOST},
-        {STATE_HELD, true, {0}, REASON_HELD},
+        {STATE_DRAINING, true, {.is_hidden = false}, REASON_DRAINING},
+        {STATE_MAINTENANCE, true, {.is_hidden = false}, REASON_MAINTENANCE},
+        {STATE_LOST, true, {.is_hidden = false}, REASON_LOST},
+        {STATE_HELD, true, {.is_hidden = false}, REASON_HELD},
         {STATE_PASSING, true, {.ignores_health = true}, REASON_UNRESOLVED},
-        {STATE_STARTING, false, {0}, REASON_STARTING},
+        {STATE_STARTING, false, {.is_hidden = false}, REASON_STARTING},
     };
     struct service service = {0};
+    struct instance_spec spec = {0};
     for (size_t k = 0; k < ARRAY_LEN(cases); k++) {
-        const struct instance i = {
-            .service = &service, .state = cases[k].state, .is_unresolved = cases[k].is_unresolved};
+        const struct instance i = {.service = &service,
+                                   .spec = &spec,
+                                   .state = cases[k].state,
+                                   .finding = plain_verdict(cases[k].state).finding,
+                                   .is_unresolved = cases[k].is_unresolved};
         assert_int_equal(instance_reason(&i, cases[k].name), cases[k].reason);
     }
 }
@@ -659,10 +639,8 @@ int main(void)
         TEST(new_holder_contests_only_the_passing_checks_of_its_tag),
         TEST(lent_tags_follow_the_lender),
         TEST(rate_limit_says_nothing_about_a_tag),
-        TEST(node_that_is_cut_off_is_patient_with_timeouts_only),
         TEST(only_a_new_output_counts_as_a_change_of_a_check),
         TEST(report_to_an_unknown_check_names_it),
-        TEST(checks_do_not_end_a_drain_or_restore_a_lost_instance),
         TEST(first_reason_that_applies_is_given),
         TEST(warning_weight_applies_in_the_warning_state_and_is_at_least_one),
         TEST(reload_announces_each_change_of_a_policy),

@@ -1,5 +1,5 @@
-/* Tests what the registry reports about silent clients, how it treats replaced ones, and how patient it is with
- * failing checks. The transcripts silence*.txt in tests/sim/registry specify the timelines. */
+/* Tests what the registry reports about silent clients, how it treats replaced ones, and how long imported
+ * instances and check tags outlast failures. The transcript tests/sim/registry/silence.txt has the timelines. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +8,6 @@
 
 #include <cmocka.h>
 
-#include "model/registry/health/fail_fast.h"
 #include "model/registry/served.h"
 #include "model/spec/attribute.h"
 #include "tests/lib/c/heap.h"
@@ -16,7 +15,7 @@
 
 #define SOON_SILENT "ttl=30s renew_timeout=10" /* Silent after 6 s. */
 #define HEARD       "ttl=1h"
-#define IMPORTED    "ttl=30s meta=consul-import=1 keeper=consul silent=probed check=tcp:// state=passing away=1s"
+#define IMPORTED    "ttl=30s meta=consul-import=1 silent=probed check=tcp:// state=passing away=1s"
 
 static struct registry_fixture f;
 static long live_before;
@@ -73,12 +72,6 @@ static bool is_served(const char *id)
     return i != NULL && instance_is_served(i);
 }
 
-/* Returns how long failures of the instance's first check must last. */
-static uint32_t patience_ms(const char *id, enum failure_kind kind)
-{
-    return instance_patience_ms(instance(id), &instance(id)->checks->specs[0], kind);
-}
-
 /* ── the beginning of a silence ── */
 
 static void silence_begins_at_60_percent_of_the_first_deadline(void **state)
@@ -98,15 +91,15 @@ static void silence_begins_at_60_percent_of_the_first_deadline(void **state)
 static void port_is_probed_only_if_that_adds_evidence(void **state)
 {
     static const struct {
-        const char *section, *options, *result, *evidence, *reason;
+        const char *section, *options, *result, *evidence;
     } rows[] = {
-        {"", "", NULL, SILENT_PROBED, "its port does not respond"},
-        {"", "check=tcp://", "probe web a 0 passing", SILENT_CHECKED, "it stays while its checks pass"},
-        {"check=tcp://", "", "probe web a 0 passing", SILENT_CHECKED, "it stays while its checks pass"},
-        {"check=\"tcp:// tag=x\"", "", NULL, SILENT_UNPROBED, "the server cannot probe it"},
-        {"check=tcp://", "check=agent:health", "report web a passing ok check=1", SILENT_PROBED, "its port"},
-        {"", "check=agent:health", NULL, SILENT_UNPROBED, "the server cannot probe it"},
-        {"", "check=agent:udp:53", "report web a passing ok check=1", SILENT_UNPROBED, "the server cannot probe it"},
+        {"", "", NULL, SILENT_PROBED},
+        {"", "check=tcp://", "probe web a 0 passing", SILENT_CHECKED},
+        {"check=tcp://", "", "probe web a 0 passing", SILENT_CHECKED},
+        {"check=\"tcp:// tag=x\"", "", NULL, SILENT_UNPROBED},
+        {"check=tcp://", "check=agent:health", "report web a passing ok check=1", SILENT_PROBED},
+        {"", "check=agent:health", NULL, SILENT_UNPROBED},
+        {"", "check=agent:udp:53", "report web a passing ok check=1", SILENT_UNPROBED},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         restart();
@@ -117,7 +110,6 @@ static void port_is_probed_only_if_that_adds_evidence(void **state)
             run("%s", rows[i].result);
         run("at 7s");
         assert_string_equal(attribute_text(instance("a")->spec, ATTRIBUTE_SILENT), rows[i].evidence);
-        assert_non_null(strstr(instance_silence_reason(instance("a")), rows[i].reason));
         run("renew web a");
         assert_int_equal(instance("a")->spec->n_checks, n_checks);
     }
@@ -191,40 +183,6 @@ static void keeper_is_a_token_at_a_host(void **state)
 
 /* ── staying and leaving ── */
 
-static void assert_reason(const char *id, const char *reason)
-{
-    assert_string_equal(instance_silence_reason(instance(id)), reason);
-}
-
-static void reason_says_whether_the_instance_stays(void **state)
-{
-    keep("a", 1, SOON_SILENT);
-    run("at 7s");
-    assert_reason("a", "its client is silent, and its port does not respond; it is about to leave");
-    run("probe web a 0 passing");
-    assert_reason("a", "its client is silent; it stays because its port is open and it cannot be spared");
-    run("register web b 10.0.0.2 80 ttl=0");
-    assert_reason("a", "its client is silent; it is about to leave, because other instances can replace it");
-    run("restore db c 10.0.0.3 80 ttl=30s keeper=t@h3 silent=probed check=tcp:// state=passing away=1s");
-    assert_reason("a", "its client is silent; it stays because its port is open and most hosts are silent");
-    run("probe web a 0 critical timeout");
-    assert_reason("a",
-                  "its client is silent, like most, and its port does not respond; it stays if nothing better is left");
-}
-
-static void failed_instances_count_against_sparing_a_silent_one(void **state)
-{
-    keep("a", 1, SOON_SILENT);
-    run("register web b 10.0.0.2 80 ttl=0");
-    run("register web c 10.0.0.3 80 ttl=0 check=\"ttl 1d\"");
-    run("report web c passing");
-    run("report web c critical");
-    run("at 7s");
-    run("probe web a 0 passing");
-    run("at 45s");
-    assert_true(is_served("a"));
-}
-
 static bool may_write(void *arg, const struct registrant *registrant, const char *service)
 {
     assert_string_equal(registrant->name, "t");
@@ -278,49 +236,12 @@ static void only_a_new_claim_of_the_same_endpoint_ends_the_stay(void **state)
     }
 }
 
-static void unreachable_instance_stays_unless_another_node_confirms_one(void **state)
-{
-    static const struct {
-        const char *other;
-        bool stays;
-    } rows[] = {
-        {"silent=probed check=tcp:// state=passing", false},
-        {"silent=probed check=tcp:// state=warning", true},
-        {"silent=unprobed state=passing", true},
-    };
-    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
-        restart();
-        run("shared");
-        run("resume");
-        run("replicate web b 10.0.0.2 80 owner=north ttl=30s keeper=t@h2 %s", rows[i].other);
-        keep("a", 1, SOON_SILENT);
-        run("at 7s");
-        run("probe web a 0 critical timeout");
-        run("at 45s");
-        if (is_served("a") != rows[i].stays)
-            fail_msg("row %zu", i);
-    }
-}
-
-static void other_cluster_is_better_than_an_unconfirmed_instance(void **state)
-{
-    f.policy.failover[0] = 1;
-    run("options slice=1000");
-    keep("a", 1, SOON_SILENT);
-    keep("b", 2, SOON_SILENT);
-    run("at 7s");
-    run("probe web a 0 critical timeout");
-    run("at 45s");
-    assert_false(is_served("a"));
-    assert_true(is_served("b")); /* It still waits for its first probe. */
-}
-
 static void lease_is_extended_in_steps_until_another_client_claims_the_port(void **state)
 {
     keep("a", 1, "ttl=5s");
     run("at 4s");
     run("probe web a 0 passing");
-    assert_non_null(strstr(run("at 36s"), "lease of web/a ends at 45."));
+    assert_non_null(strstr(run("at 36s"), "lease of web/a ends at 40."));
     run("register db x 10.0.0.1 97 ttl=0 by=\"t 10.0.0.1 resp\"");
     run("at 46s");
     assert_false(is_served("a"));
@@ -343,7 +264,6 @@ static void failing_tag_check_does_not_cast_doubt_on_the_instance(void **state)
     run("at 7s");
     run("probe web a 0 critical");
     assert_int_equal(instance("a")->state, STATE_PASSING);
-    assert_int_equal(patience_ms("a", FAILURE_ERROR), 0);
 }
 
 static void lost_instance_does_not_count_for_its_host(void **state)
@@ -393,129 +313,79 @@ static void restart_ends_the_drain_of_a_client_but_not_of_an_operator(void **sta
     assert_non_null(strstr(run("drain web a holder=a"), "safe in")); /* The other instance is about to start. */
 }
 
-/* ── patience ── */
+/* ── imported instances and check tags ── */
+
+/* Fails the first check of instance "a" every 2 s until the time. */
+static void fail_until(unsigned end_s, const char *how)
+{
+    while (f.now_ms < end_s * 1000) {
+        run("at %ums", (unsigned)f.now_ms + 2000);
+        run("probe web a 0 critical %s", how);
+    }
+}
 
 static void last_imported_instance_leaves_only_if_its_open_port_closes(void **state)
 {
     run("restore web a 10.0.0.1 80 " IMPORTED);
-    assert_reason("a", SILENT_CONSUL_REASON);
-    assert_int_equal(patience_ms("a", FAILURE_REFUSED), UINT32_MAX);
+    fail_until(60, "\"connection refused\"");
+    assert_true(is_served("a"));
     run("probe web a 0 passing");
-    assert_int_equal(patience_ms("a", FAILURE_REFUSED), CHECK_PATIENCE_MS);
-    assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), UINT32_MAX);
+    run("probe web a 0 passing");
+    fail_until(120, "timeout");
+    assert_true(is_served("a"));
+    fail_until(122, "\"connection refused\"");
+    assert_false(is_served("a"));
+}
+
+static void imported_instance_stays_beside_another_until_its_probe_fails(void **state)
+{
+    run("restore web a 10.0.0.1 80 " IMPORTED);
     run("register web b 10.0.0.2 80 ttl=0");
-    assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), 0);
     run("at 100s");
-    assert_true(is_served("a")); /* Although the service could spare it. */
+    assert_true(is_served("a"));
+    fail_until(106, "timeout");
+    assert_false(is_served("a"));
 }
 
-static void timeouts_are_excused_only_in_a_mass_silence(void **state)
+static bool is_primary(const char *id)
 {
-    keep("a", 1, SOON_SILENT);
-    run("at 7s");
-    assert_int_equal(patience_ms("a", FAILURE_REFUSED), UINT32_MAX); /* The port was never open. */
-    run("probe web a 0 passing");
-    assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), CHECK_PATIENCE_MS);
-    run("restore db c 10.0.0.3 80 ttl=30s keeper=t@h3 silent=probed check=tcp:// state=passing away=1s");
-    assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), UINT32_MAX);
-    assert_int_equal(patience_ms("a", FAILURE_REFUSED), CHECK_PATIENCE_MS);
-    run("register web b 10.0.0.2 80 ttl=0");
-    assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), 0);
+    return spec_has_check_tag(instance(id)->spec, "primary");
 }
 
-static void last_instance_with_a_tag_gets_the_full_timeout(void **state)
+static void start_two_with_a_role_check(void)
 {
-    run("register web a 10.0.0.1 80 ttl=0 check=tcp:// tag=\"no name\" tag=Blue");
-    run("register web b 10.0.0.2 80 ttl=0 tag=green");
-    const struct check_spec *check = &instance("a")->checks->specs[0];
-    assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), 0); /* It is not served yet. */
-    assert_int_equal(instance_retry_timeout_ms(instance("a"), check), CHECK_DEFAULT_TIMEOUT_MS);
-    run("probe web a 0 passing");
-    assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), CHECK_DEFAULT_TIMEOUT_MS);
-    assert_int_equal(patience_ms("a", FAILURE_REFUSED), 0);
-    assert_int_equal(instance_retry_timeout_ms(instance("a"), check), CHECK_DEFAULT_TIMEOUT_MS);
-    run("register web c 10.0.0.3 80 ttl=0 tag=green tag=blue");
-    assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), 0);
-    assert_int_equal(instance_retry_timeout_ms(instance("a"), check), CHECK_SHORT_TIMEOUT_MS);
-    run("register web d 10.0.0.4 80 ttl=0");
-    run("store holding");
-    run("drain web c");
-    assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), CHECK_DEFAULT_TIMEOUT_MS);
-    run("drain web b");
-    assert_int_equal(patience_ms("a", FAILURE_ERROR), CHECK_PATIENCE_MS);
-    assert_int_equal(patience_ms("a", FAILURE_REFUSED), 0);
-    run("drain web d");
-    assert_int_equal(patience_ms("a", FAILURE_REFUSED), CHECK_PATIENCE_MS);
-}
-
-static void failed_instances_reduce_the_margin_unless_a_refusal_can_fail_over(void **state)
-{
-    run("register web a 10.0.0.1 80 ttl=0 check=tcp://");
-    run("probe web a 0 passing");
-    assert_false(instance_may_fail_fast(instance("a"), FAILURE_REFUSED));
-    f.policy.failover[0] = 1;
-    run("options slice=1000");
-    assert_true(instance_may_fail_fast(instance("a"), FAILURE_REFUSED));
-    run("register web b 10.0.0.2 80 ttl=0");
-    run("register web c 10.0.0.3 80 ttl=0 check=\"ttl 1d\"");
-    assert_true(instance_may_fail_fast(instance("a"), FAILURE_TIMEOUT));
-    run("report web c passing");
-    run("report web c critical");
-    assert_false(instance_may_fail_fast(instance("a"), FAILURE_TIMEOUT));
-    assert_true(instance_may_store_failure(instance("c"), FAILURE_TIMEOUT));
-}
-
-static void instance_has_failed_fast_if_all_its_failed_health_checks_have(void **state)
-{
-    enum failure_kind kind = FAILURE_NONE;
-    run("register web a 10.0.0.1 80 ttl=0 check=\"http://:80/ tag=x\" check=tcp:// check=\"tcp://:81 fall=1\"");
-    run("register web b 10.0.0.2 80 ttl=0");
-    run("probe web a 0 critical");
-    run("probe web a 1 passing");
-    run("probe web a 2 passing");
-    assert_false(instance_has_failed_fast(instance("a"), f.now_ms, &kind));
-    for (int i = 1; i <= 3; i++) {
-        run("at %ds", 3 * i);
-        run("probe web a 1 critical timeout");
-    }
-    assert_true(instance_has_failed_fast(instance("a"), f.now_ms, &kind));
-    assert_int_equal(kind, FAILURE_TIMEOUT);
-    run("probe web a 1 critical \"connection refused\"");
-    assert_true(instance_has_failed_fast(instance("a"), f.now_ms, &kind));
-    assert_int_equal(kind, FAILURE_REFUSED);
-    run("probe web a 2 critical");
-    assert_false(instance_has_failed_fast(instance("a"), f.now_ms, &kind));
-}
-
-static void pending_write_that_keeps_a_tag_leaves_its_holder_a_substitute(void **state)
-{
-    static const char *const tags[] = {"tag=blue", "check=\"http://:81/ tag=blue\""};
-    for (size_t i = 0; i < ARRAY_LEN(tags); i++) {
-        restart();
-        run("register web a 10.0.0.1 80 ttl=0 check=tcp:// tag=blue");
-        run("register web b 10.0.0.2 80 ttl=0 check=\"http://:80/ tag=x\" %s", tags[i]);
-        run("probe web a 0 passing");
-        run("probe web b 1 passing");
-        run("store holding");
-        run("probe web b 0 passing");
-        assert_int_equal(f.n_ops, 1);
-        assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), 0);
-    }
-}
-
-static void tag_check_waits_only_for_a_timeout_of_the_last_holder(void **state)
-{
+    restart();
     run("register web a 10.0.0.1 80 ttl=0 check=\"http://:80/ tag=primary\"");
-    run("register web b 10.0.0.2 80 ttl=0 check=\"http://:80/ tag=primary fall=1\"");
-    assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), 0);
+    run("register web b 10.0.0.2 80 ttl=0 check=\"http://:80/ tag=primary\"");
     run("probe web a 0 passing");
-    assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), CHECK_DEFAULT_TIMEOUT_MS);
-    assert_int_equal(patience_ms("a", FAILURE_ERROR), 0);
+}
+
+static void sole_holder_keeps_its_tag_through_timeouts_but_not_for_ever(void **state)
+{
+    start_two_with_a_role_check();
+    fail_until(26, "timeout");
+    assert_true(is_primary("a"));
+    fail_until(32, "timeout");
+    assert_false(is_primary("a"));
+}
+
+static void holder_loses_its_tag_by_an_answer_or_to_one_that_works(void **state)
+{
+    start_two_with_a_role_check();
+    fail_until(6, "\"HTTP 503\"");
+    assert_false(is_primary("a"));
+
+    start_two_with_a_role_check();
+    fail_until(10, "timeout");
     run("probe web b 0 passing");
-    assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), 0);
-    run("store holding");
-    run("probe web b 0 critical");
-    assert_int_equal(patience_ms("a", FAILURE_TIMEOUT), CHECK_DEFAULT_TIMEOUT_MS);
+    run("at 10100ms");
+    assert_false(is_primary("a"));
+
+    start_two_with_a_role_check();
+    run("probe web b 0 passing");
+    run("probe web a 0 passing");
+    fail_until(6, "timeout");
+    assert_false(is_primary("a"));
 }
 
 int main(void)
@@ -527,12 +397,8 @@ int main(void)
         TEST(host_is_reported_while_a_client_is_silent_and_once_more),
         TEST(host_that_loses_its_instances_counts_until_the_mass_silence_ends),
         TEST(keeper_is_a_token_at_a_host),
-        TEST(reason_says_whether_the_instance_stays),
-        TEST(failed_instances_count_against_sparing_a_silent_one),
         TEST(silent_instance_leaves_when_its_token_is_revoked),
         TEST(only_a_new_claim_of_the_same_endpoint_ends_the_stay),
-        TEST(unreachable_instance_stays_unless_another_node_confirms_one),
-        TEST(other_cluster_is_better_than_an_unconfirmed_instance),
         TEST(lease_is_extended_in_steps_until_another_client_claims_the_port),
         TEST(portless_instance_yields_to_a_confirmed_one_in_a_mass_silence),
         TEST(failing_tag_check_does_not_cast_doubt_on_the_instance),
@@ -541,12 +407,9 @@ int main(void)
         TEST(holder_outlasts_a_registration_of_the_same_endpoint),
         TEST(restart_ends_the_drain_of_a_client_but_not_of_an_operator),
         TEST(last_imported_instance_leaves_only_if_its_open_port_closes),
-        TEST(timeouts_are_excused_only_in_a_mass_silence),
-        TEST(last_instance_with_a_tag_gets_the_full_timeout),
-        TEST(failed_instances_reduce_the_margin_unless_a_refusal_can_fail_over),
-        TEST(instance_has_failed_fast_if_all_its_failed_health_checks_have),
-        TEST(pending_write_that_keeps_a_tag_leaves_its_holder_a_substitute),
-        TEST(tag_check_waits_only_for_a_timeout_of_the_last_holder),
+        TEST(imported_instance_stays_beside_another_until_its_probe_fails),
+        TEST(sole_holder_keeps_its_tag_through_timeouts_but_not_for_ever),
+        TEST(holder_loses_its_tag_by_an_answer_or_to_one_that_works),
     };
     return cmocka_run_group_tests_name("silence", tests, NULL, NULL);
 }

@@ -674,13 +674,6 @@ static void test_port_probe_is_not_a_registered_check(void **state)
     spec_unref(unchecked);
 }
 
-static void test_silent_reasons(void **state)
-{
-    assert_non_null(strstr(attribute_silent_reason(SILENT_CHECKED), "while its checks pass"));
-    assert_non_null(strstr(attribute_silent_reason(SILENT_PROBED), "if its port is open"));
-    assert_non_null(strstr(attribute_silent_reason(SILENT_UNPROBED), "cannot probe it"));
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -707,7 +700,6 @@ int main(void)
         cmocka_unit_test(test_ordinary_endpoints),
         cmocka_unit_test(test_lease_attributes_do_not_describe_the_instance),
         cmocka_unit_test(test_port_probe_is_not_a_registered_check),
-        cmocka_unit_test(test_silent_reasons),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -43,14 +43,14 @@ static void add(unsigned n, uint16_t priority)
         m->spec = &spec;
         m->order = list->n;
         m->priority = priority;
-        assert_int_equal(member_list_set(&list, member_key(m), member_slot_new(m, MEMBER_HEALTHY, 0), &db->batch), 0);
+        assert_int_equal(member_list_set(&list, member_key(m), member_slot_new(m, MEMBER_UP, 0), &db->batch), 0);
     }
 }
 
 static int try_gather(bool by_priority)
 {
     const struct sample_request rq = {
-        .list = list, .filter = {.states = MEMBER_HEALTHY}, .limit = LIMIT, .by_priority = by_priority};
+        .list = list, .filter = {.members.states = MEMBER_UP}, .limit = LIMIT, .by_priority = by_priority};
     return window_gather(answer_db_reader(db, 0), &rq, &window, &sample);
 }
 

@@ -287,9 +287,9 @@ static void many_names_are_resolved_in_batches(void **state)
         add("many", id, host);
     }
     run_round();
-    assert_in_range(registry_service(f.registry, "many")->n_served, 1, N - 1);
+    assert_in_range(registry_service(f.registry, "many")->n_chosen, 1, N - 1);
     settle();
-    assert_int_equal(registry_service(f.registry, "many")->n_served, N);
+    assert_int_equal(registry_service(f.registry, "many")->n_chosen, N);
     add("app", "a", "many.t");
     settle();
     assert_int_equal(count_answers("app.t", DNS_A), RESOLVE_NAMES_MAX - 1);

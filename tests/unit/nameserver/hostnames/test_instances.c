@@ -45,11 +45,11 @@ static int served_octet(const struct protocol_fixture *f, const char *id)
     return a != NULL ? a->v4[0][3] : 0;
 }
 
-static uint64_t n_served(const struct protocol_fixture *f)
+static uint64_t n_chosen(const struct protocol_fixture *f)
 {
     struct registry_counts n;
     registry_counts(f->registry, &n);
-    assert_int_equal(n.served, registry_service(f->registry, "db")->n_served);
+    assert_int_equal(n.served, registry_service(f->registry, "db")->n_chosen);
     return n.served;
 }
 
@@ -61,17 +61,17 @@ static void test_served_while_resolved(void **state)
     protocol_exchange(&f, "REGISTER db db.example 5432 ID a TTL 1h\r\nREGISTER db 10.0.0.9 5432 ID b TTL 1h\r\n");
     uint64_t revision = registry_revision(f.registry);
     assert_int_equal(served_octet(&f, "a"), 0);
-    assert_int_equal(n_served(&f), 1);
+    assert_int_equal(n_chosen(&f), 1);
     resolve(&f, "db.example", &one);
     assert_int_equal(served_octet(&f, "a"), 1);
-    assert_int_equal(n_served(&f), 2);
+    assert_int_equal(n_chosen(&f), 2);
     protocol_advance(&f, MINUTE_MS);
     resolve(&f, "db.example", &two);
     assert_int_equal(served_octet(&f, "a"), 2);
     protocol_advance(&f, MINUTE_MS);
     resolve(&f, "db.example", &nxdomain);
     assert_int_equal(served_octet(&f, "a"), 0);
-    assert_int_equal(n_served(&f), 1);
+    assert_int_equal(n_chosen(&f), 1);
     assert_string_equal(host_instances_error(f.host_instances, find(&f, "a")), nxdomain.reason);
     assert_int_equal(registry_revision(f.registry), revision); /* Address changes create no new revision. */
     protocol_fixture_fini(&f);

@@ -28,12 +28,12 @@ static void expect_list(const struct member_list *list, const member_slot *model
     for (size_t k = 0; k < LIST_MEMBERS; k++) {
         if (model[k] == 0)
             continue;
-        assert_true(member_next(&at, (struct member_filter){.states = MEMBER_ANY_STATE}) == model[k]);
+        assert_true(member_next(&at, (struct member_filter){.members = EVERY_MEMBER}) == model[k]);
         n++;
-        n_healthy += slot_flags(model[k]) == MEMBER_HEALTHY;
+        n_healthy += slot_flags(model[k]) == MEMBER_UP;
     }
-    assert_true(member_next(&at, (struct member_filter){.states = MEMBER_ANY_STATE}) == 0);
-    assert_true(list->n == n && list->n_healthy == n_healthy && list->weight == 3 * n);
+    assert_true(member_next(&at, (struct member_filter){.members = EVERY_MEMBER}) == 0);
+    assert_true(list->n == n && list->tally.n[GRADE_UP] == n_healthy && list->weight == 3 * n);
     assert_true(list->n_chunks <= 2 + n / 32); /* Small chunks are merged. */
 }
 
@@ -50,7 +50,7 @@ static void test_list_matches_model(void **state)
         struct member_list *draft = member_list_draft(published);
         for (uint32_t n = rng_below(&rng, 100); n > 0; n--) {
             uint32_t k = rng_below(&rng, LIST_MEMBERS);
-            uint8_t flags = rng_below(&rng, 2) == 0 ? MEMBER_HEALTHY : MEMBER_OTHER;
+            uint8_t flags = rng_below(&rng, 2) == 0 ? MEMBER_UP : MEMBER_OTHER;
             member_slot slot = round / 150 % 2 == 0 ? member_slot_new(&members[k], flags, 0) : 0;
             members[k].spec = &spec;
             members[k].order = k;

@@ -62,14 +62,14 @@ static struct member *add(struct sample s)
     m->extra->weight = (uint16_t)s.override;
     m->extra->is_weight_overridden = true; /* It counts only with has_extra. */
     members[n_members++] = m;
-    member_slot slot = member_slot_new(m, s.is_down ? MEMBER_OTHER : MEMBER_HEALTHY, 0);
+    member_slot slot = member_slot_new(m, s.is_down ? MEMBER_OTHER : MEMBER_UP, 0);
     assert_int_equal(member_list_set(&list, member_key(m), slot, &replaced), 0);
     return m;
 }
 
 static bool is_weighted(void)
 {
-    return member_list_is_weighted(list, (struct member_filter){.states = MEMBER_HEALTHY});
+    return member_list_is_weighted(list, (struct member_filter){.members.states = MEMBER_UP});
 }
 
 static void weights_must_differ(void **state)
@@ -187,7 +187,7 @@ static void failed_split_changes_nothing(void **state)
 {
     add_plain(257);
     remove_members(256, 1);
-    member_slot slot = member_slot_new(members[256], MEMBER_FAILED | MEMBER_STARTING, 0);
+    member_slot slot = member_slot_new(members[256], MEMBER_FAILED, 0) | MEMBER_STARTING;
     for (unsigned n = 0;; n++) {
         heap_fail_at(n);
         int rc = member_list_set(&list, member_key(members[256]), slot, &replaced);
@@ -197,15 +197,16 @@ static void failed_split_changes_nothing(void **state)
         assert_true(list->n == 256 && list->n_chunks == 1);
     }
     assert_true(list->n == 257 && list->n_chunks == 2);
-    assert_true(list->n_healthy == 256 && list->n_failed == 1 && list->n_starting == 1 && list->n_regional == 0);
+    assert_true(list->tally.n[GRADE_UP] == 256 && list->n_failed == 1 && list->n_starting == 1 &&
+                list->n_regional == 0);
 }
 
 /* Puts the members from order `*first` on into region 1, and the others into none. */
 static member_slot assign_region(const void *first, member_slot slot)
 {
     if (slot_member(slot)->order < *(const size_t *)first)
-        return member_slot_new(slot_member(slot), MEMBER_HEALTHY, 0);
-    return member_slot_new(slot_member(slot), MEMBER_HEALTHY | MEMBER_REGIONAL, 1);
+        return member_slot_new(slot_member(slot), MEMBER_UP, 0);
+    return member_slot_new(slot_member(slot), MEMBER_UP | MEMBER_REGIONAL, 1);
 }
 
 static void mapping_copies_only_the_chunks_that_change(void **state)

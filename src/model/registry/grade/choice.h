@@ -1,0 +1,39 @@
+/* The second half of the rule for what a name contains: each name chooses among its own instances, by their grades.
+ * A service, each of its tags and each of its named ports is such a name. */
+#ifndef MODEL_REGISTRY_GRADE_CHOICE_H
+#define MODEL_REGISTRY_GRADE_CHOICE_H
+
+#include "model/registry/grade/grade.h"
+
+struct name_tally {
+    uint32_t n[GRADE_DOWN]; /* The instances of each grade. */
+    uint16_t up_priority;   /* The lowest priority value of those that are up; see name_needs_priority. */
+};
+
+/* The name has the instances of this grade or a better one, unless their priority value is lower than this. Last
+ * resorts yield to a failover cluster, which the query path asks first. */
+struct name_choice {
+    enum grade worst;
+    uint16_t min_priority;
+};
+
+struct name_choice name_choose(const struct name_tally *tally);
+/* Returns whether name_choose reads up_priority, which takes a search to find. */
+bool name_needs_priority(const struct name_tally *tally);
+
+static inline bool name_has(struct name_choice choice, enum grade grade, uint16_t priority)
+{
+    return grade <= choice.worst && priority >= choice.min_priority;
+}
+
+/* Counts an instance of the grade, or with a `change` of -1 undoes that. */
+static inline void name_count(struct name_tally *tally, enum grade grade, int change)
+{
+    if (grade != GRADE_DOWN)
+        tally->n[grade] += (uint32_t)change;
+}
+
+/* Returns whether the name would have an instance if its grade changed from `counted` to `grade`. */
+bool name_would_have(struct name_tally tally, enum grade counted, enum grade grade, uint16_t priority);
+
+#endif

@@ -1,0 +1,93 @@
+#include "model/registry/grade/grade.h"
+
+#include <string.h>
+
+#include "base/minmax.h"
+
+#define REUSE_MS 10000 /* An address that has been silent for this long may pass to another machine. */
+
+const struct finding_rule finding_rules[N_FINDINGS] = {
+    [FINDING_NONE] = {"none", GRADE_UP, false, ""},
+    [FINDING_SILENT] = {"silent", GRADE_DOUBTFUL, true, "its client is silent, so only its port can speak for it"},
+    [FINDING_FAILING] = {"failing", GRADE_DOUBTFUL, false, "a check is failing"},
+    [FINDING_UNPROBED] = {"unprobed", GRADE_LAST_RESORT, true, "its client is silent, and the server cannot probe it"},
+    [FINDING_LAST_REPORT] = {"last_report", GRADE_LAST_RESORT, false, "its client fell silent after a failed check"},
+    [FINDING_NO_REPLY] = {"no_reply", GRADE_LAST_RESORT, true, "its address has stopped replying to the server"},
+    [FINDING_REFUSED] = {"refused", GRADE_LAST_RESORT, false, "its port has refused connections"},
+    [FINDING_VACANT] = {"vacant", GRADE_LAST_RESORT, true,
+                        "its client and its address fell silent together, so only that client can bring it back"},
+    [FINDING_FAILED] = {"failed", GRADE_DOWN, false, "it has failed"},
+    [FINDING_GONE] = {"gone", GRADE_DOWN, true, "its host is gone, or another one has its address"},
+};
+
+const char *grade_name(enum grade grade)
+{
+    static const char *const names[] = {"up", "doubtful", "last_resort", "down"};
+    return names[grade];
+}
+
+enum finding finding_parse(const char *name)
+{
+    for (enum finding f = FINDING_NONE; f < N_FINDINGS; f++)
+        if (strcmp(finding_rules[f].name, name) == 0)
+            return f;
+    return FINDING_NONE;
+}
+
+static enum finding judge_checks(struct observation checks, uint32_t sighted_ms)
+{
+    if (checks.sign == SIGN_PENDING)
+        return FINDING_FAILED;
+    if (checks.sign <= SIGN_SUCCESS)
+        return FINDING_NONE;
+    if (checks.failing_ms < GRADE_PATIENCE_MS)
+        return checks.sign == SIGN_REFUSED ? FINDING_REFUSED : FINDING_FAILING;
+    bool may_be_own_fault = checks.sign == SIGN_NO_REPLY && sighted_ms < GRADE_PATIENCE_MS;
+    return may_be_own_fault ? FINDING_NO_REPLY : FINDING_FAILED;
+}
+
+/* Returns the worst finding of the checks. Without its client, only the port can show that a backend has restarted. */
+static enum finding judge_all_checks(const struct evidence *ev)
+{
+    enum finding worst = judge_checks(ev->probed, ev->sighted_ms);
+    bool is_port_open = ev->is_silent && ev->port.sign == SIGN_SUCCESS;
+    bool was_refusing = ev->reported.sign == SIGN_REFUSED && ev->reported.failing_ms != FAILING_FINAL;
+    bool has_restarted = ev->has_passed && was_refusing && is_port_open;
+    if (!has_restarted)
+        worst = MAX(worst, judge_checks(ev->reported, ev->sighted_ms));
+    if (ev->is_silent && ev->port.sign != SIGN_PENDING)
+        worst = MAX(worst, judge_checks(ev->port, ev->sighted_ms));
+    return worst;
+}
+
+static enum finding judge_silence(const struct evidence *ev)
+{
+    if (ev->is_claimed || ev->previous == FINDING_GONE)
+        return FINDING_GONE;
+    if (ev->previous == FINDING_VACANT) /* What replies may be a stranger, unless the client returns too. */
+        return ev->replying_ms < REUSE_MS ? FINDING_VACANT : FINDING_GONE;
+    if (ev->is_unanswered && ev->sighted_ms >= REUSE_MS)
+        return FINDING_VACANT;
+    if (ev->is_unanswered || ev->probed.sign == SIGN_NO_REPLY || ev->port.sign == SIGN_NO_REPLY)
+        return FINDING_NO_REPLY;
+    if (ev->reported.sign == SIGN_ERROR)
+        return FINDING_LAST_REPORT;
+    if (ev->probed.sign != SIGN_ABSENT)
+        return FINDING_NONE;
+    return ev->port.sign == SIGN_ABSENT ? FINDING_UNPROBED : FINDING_SILENT;
+}
+
+enum finding grade_instance(const struct evidence *ev)
+{
+    enum finding of_checks = judge_all_checks(ev);
+    enum finding of_silence = ev->is_silent ? judge_silence(ev) : FINDING_NONE;
+    enum finding worst = MAX(of_checks, of_silence);
+
+    bool is_confirmed = !ev->is_silent || ev->probed.sign == SIGN_SUCCESS || ev->port.sign == SIGN_SUCCESS;
+    bool has_succeeded = is_confirmed && worst < FINDING_FAILING;
+    if (!has_succeeded && finding_rules[worst].grade < finding_rules[ev->previous].grade)
+        worst = ev->previous; /* Only a success raises a grade. */
+
+    bool would_forget_vacancy = worst == FINDING_FAILED && of_silence == FINDING_VACANT;
+    return would_forget_vacancy ? FINDING_GONE : worst;
+}

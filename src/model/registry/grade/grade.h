@@ -1,0 +1,75 @@
+/* The first half of the rule for what a name contains: an instance gets a grade from its own evidence. No other
+ * instance plays a part. choice.h has the second half, and docs/architecture.md states both. */
+#ifndef MODEL_REGISTRY_GRADE_GRADE_H
+#define MODEL_REGISTRY_GRADE_GRADE_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/* How long failures last before an instance is down. With the wait for the first of them, that is about 30 s after its
+ * last success. */
+#define GRADE_PATIENCE_MS 27000
+
+enum grade { GRADE_UP, GRADE_DOUBTFUL, GRADE_LAST_RESORT, GRADE_DOWN };
+const char *grade_name(enum grade grade); /* Returns "up", "doubtful", "last_resort" or "down". */
+
+/* The reason for a grade, from the best to the worst. PEER_STATE carries these numbers, and the stores the names. */
+enum finding {
+    FINDING_NONE,
+    FINDING_SILENT,
+    FINDING_FAILING, /* From here on, the instance is critical. */
+    FINDING_UNPROBED,
+    FINDING_LAST_REPORT,
+    FINDING_NO_REPLY,
+    FINDING_REFUSED,
+    FINDING_VACANT,
+    FINDING_FAILED, /* Also the finding of an instance that is starting, drained, held or lost. */
+    FINDING_GONE,
+    N_FINDINGS,
+};
+
+struct finding_rule {
+    const char *name; /* For programs; it never changes. */
+    enum grade grade;
+    bool is_from_silence; /* The client's last reports have not caused it. */
+    const char *text;     /* For people. */
+};
+extern const struct finding_rule finding_rules[N_FINDINGS];
+enum finding finding_parse(const char *name); /* Returns FINDING_NONE for an unknown name. */
+
+/* What a group of checks says once their thresholds are applied, from the best to the worst. */
+enum sign {
+    SIGN_ABSENT, /* There is no such check. */
+    SIGN_SUCCESS,
+    SIGN_ERROR,    /* A wrong response or a hang, or a failure from which the check has yet to recover. */
+    SIGN_NO_REPLY, /* No handshake, or an ICMP error. */
+    SIGN_REFUSED,
+    SIGN_PENDING, /* A check has no result yet. */
+};
+
+#define FAILING_FINAL UINT32_MAX /* The check has fixed timing, so its own thresholds have decided. */
+
+struct observation {
+    enum sign sign;
+    uint32_t failing_ms; /* For how long it has had no success, or FAILING_FINAL. */
+};
+
+/* Everything that is known about one instance. Tag checks are not part of it. */
+struct evidence {
+    enum finding previous;
+    bool has_passed;             /* It has been healthy since it was registered. */
+    bool has_warning;            /* This affects the instance's state, but not its grade. */
+    struct observation probed;   /* The checks that the server runs, and TTL checks, which it times. */
+    struct observation reported; /* Those that the agent runs. */
+    uint32_t sighted_ms;         /* Since the server last had reason to doubt its own network; UINT32_MAX for never. */
+    bool is_silent;              /* Its client has stopped renewing. The remaining members matter only then. */
+    struct observation port;     /* The probe that the server adds if it runs no check. */
+    bool is_unanswered;          /* The address has been probed, and has never replied during the silence. */
+    uint32_t replying_ms;        /* Since its first reply during the silence, or 0. */
+    bool is_claimed;             /* Another client has newly registered the address and port, from that address. */
+};
+
+/* Returns the finding, whose row in finding_rules has the grade. */
+enum finding grade_instance(const struct evidence *ev);
+
+#endif

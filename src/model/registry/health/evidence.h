@@ -1,0 +1,17 @@
+/* Collects an instance's evidence for grade_instance. instance.h declares instance_evidence and evidence_verdict. */
+#ifndef MODEL_REGISTRY_HEALTH_EVIDENCE_H
+#define MODEL_REGISTRY_HEALTH_EVIDENCE_H
+
+#include "model/registry/instance.h"
+
+/* Returns the evidence of an instance without checks, whose client has just renewed. */
+struct evidence evidence_begin(const struct instance *i, uint64_t now_ms);
+/* Adds the state `c` of check `k` of the spec `owner`. */
+void evidence_add_check(struct evidence *ev, const struct instance_spec *owner, size_t k, const struct check_state *c,
+                        uint64_t now_ms);
+/* Returns the evidence of the checks that this node runs, and of the client's silence. */
+struct evidence evidence_collect(const struct instance *i, uint64_t now_ms);
+/* Returns when the evidence next changes without a new result, or UINT64_MAX. It is later than `now_ms`. */
+uint64_t evidence_due_ms(const struct instance *i, uint64_t now_ms);
+
+#endif
