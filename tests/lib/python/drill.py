@@ -16,18 +16,25 @@ import time
 import cluster_faults
 import drill_judge
 from drill_site import NAMES, Site
-from drill_steps import FAULTS, ORDINARY, UNEVENTFUL
+from drill_steps import CLUSTER_FAULTS, FAULTS, ORDINARY, STANDALONE_FAULTS, UNEVENTFUL, standalone
 from drill_upgrade import UPGRADES, upgrade
 
-STEPS = {**{step.__name__: step for step in ORDINARY + FAULTS}, **dict.fromkeys(UPGRADES, upgrade)}
+STEPS = {**{step.__name__: step for step in (standalone, *ORDINARY, *FAULTS, *CLUSTER_FAULTS, *STANDALONE_FAULTS)},
+         **dict.fromkeys(UPGRADES, upgrade)}
+STANDALONE_EVERY = 5  # Multiples of this are the seeds with a single server.
 ROUNDS = 3  # Each has one step of ordinary life and one fault.
 STEP_TIMEOUT_S = 300
 
 
 def make_plan(seed):
     rng = random.Random(seed)
-    rounds = zip(rng.sample(ORDINARY, ROUNDS), rng.sample(FAULTS, ROUNDS))
-    return [step.__name__ for steps in rounds for step in steps]
+    if seed % STANDALONE_EVERY == 0:
+        plan, faults = [standalone], [rng.choice(STANDALONE_FAULTS), *rng.sample(FAULTS, ROUNDS - 1)]
+    else:
+        plan, faults = [], rng.sample(FAULTS + CLUSTER_FAULTS, ROUNDS)
+    for steps in zip(rng.sample(ORDINARY, ROUNDS), faults):
+        plan += steps
+    return [step.__name__ for step in plan]
 
 
 def execute(site, plan):
@@ -67,6 +74,8 @@ def report(seed, plan, starts, error, record):
 
 
 def make_site(directory, seed, first_step):
+    if first_step == standalone.__name__:
+        return Site(directory, random.Random(seed), n_servers=1)
     if first_step not in UPGRADES:
         return Site(directory, random.Random(seed))
     return Site(directory, random.Random(seed), UPGRADES[first_step], os.environ["ROLLCALL_TEST_OLD_RELEASE"])

@@ -1,6 +1,6 @@
 """The judges of the drill. Each takes a Record and returns Findings. None reads a server's state or log."""
 
-from collections import namedtuple
+from collections import defaultdict, namedtuple
 from dataclasses import dataclass, field
 from itertools import groupby
 
@@ -9,6 +9,8 @@ MARGIN_S = 1.5  # added to every documented time, for the sampling and a busy ma
 RETURN_S = 3    # A backend that starts, recovers or is promoted is served within this time.
 GROUP_WAIT_S = 10  # of the notifier. It is below the default, so that the outages of a schedule outlast it.
 HANDOVER_S = 5  # Another server may have to take over the notifier.
+PAGE_S = 43     # A name without a working instance has raised its alert after this time.
+PAGED_S = PAGE_S + GROUP_WAIT_S + MARGIN_S  # The notifier has received the message.
 
 # working: {name: addresses that accepted a request}. answers: {name: {server: addresses}}, for the servers that
 # responded with something other than a failure.
@@ -23,6 +25,7 @@ APPLICATION = "getaddrinfo"
 Finding = namedtuple("Finding", "kind name begin seconds is_violation text")
 
 OUTAGE, DEAD_ADDRESS = "without a working address", "with a dead address"
+STRANGER, MISSING_PAGE = "with a stranger's address", "of outage without a page"
 MISSED_ALERT, FALSE_ALERT = "of outage without one alert and one recovery", "of false alerts"
 FAILED_LOOKUP = "of failed lookups"
 
@@ -35,6 +38,9 @@ class Record:
     alerts: list = field(default_factory=list)
     lookups: list = field(default_factory=list)
     uneventful: list = field(default_factory=list)  # (begin, end) of the steps in which nothing fails
+    downtimes: list = field(default_factory=list)  # (begin, end) of each stop of a standalone server
+    strangers: dict = field(default_factory=lambda: defaultdict(list))  # address: [(begin, end)]
+    check_tags: tuple = ()  # The names of the tags that follow a check. A registered tag has no alert.
 
     def allows(self, name, address, at):
         return any(a.begin - MARGIN_S <= at <= a.end + MARGIN_S
@@ -45,19 +51,27 @@ class Record:
         return [[sample.at for sample in run] for is_true, run in groupby(self.samples, applies) if is_true]
 
 
+def is_within(periods, at):
+    return any(begin <= at <= end for begin, end in periods)
+
+
 def findings(record, kind, name, address, applies):
     for times in record.periods(applies):
         seconds = len(times) * SAMPLE_S
         excess_s = SAMPLE_S * sum(not record.allows(name, address, at) for at in times)
-        what = f"had the dead address {address}" if address else "had no working address"
+        what = {OUTAGE: "had no working address", DEAD_ADDRESS: f"had the dead address {address}",
+                STRANGER: f"had the address of a stranger, {address},"}[kind]
         yield Finding(kind, name, times[0], seconds, excess_s > 0,
                       f"{name} {what} for {seconds} s, of which {excess_s} s were not allowed")
 
 
-def is_unusable(sample, name):
-    """A client may ask any server that responds, so one useless answer is enough."""
+def is_unusable(record, sample, name):
+    """A client may ask any server that responds, so one useless answer is enough. The downtime of the only server
+    excuses silence, but not a useless answer."""
     answers = sample.answers[name].values()
-    return not answers or any(addresses.isdisjoint(sample.working[name]) for addresses in answers)
+    if not answers:
+        return not is_within(record.downtimes, sample.at)
+    return any(addresses.isdisjoint(sample.working[name]) for addresses in answers)
 
 
 def judge_outages(record):
@@ -67,7 +81,8 @@ def judge_outages(record):
         for address in set().union(*(sample.working[name] for sample in record.samples)):
             for times in record.periods(lambda sample: address in sample.working[name]):
                 due.update(at for at in times if at > times[0] + RETURN_S + MARGIN_S)
-        yield from findings(record, OUTAGE, name, None, lambda sample: sample.at in due and is_unusable(sample, name))
+        yield from findings(record, OUTAGE, name, None,
+                            lambda sample: sample.at in due and is_unusable(record, sample, name))
 
 
 def dead_addresses(sample, name):
@@ -76,20 +91,42 @@ def dead_addresses(sample, name):
 
 def judge_dead_addresses(record):
     """Finds the periods in which some server returned an address that did not accept requests."""
+    def kind_in(sample):
+        if address not in dead_addresses(sample, name):
+            return None
+        return STRANGER if is_within(record.strangers[address], sample.at) else DEAD_ADDRESS
+
     for name in record.samples[0].working:
         for address in sorted(set().union(*(dead_addresses(sample, name) for sample in record.samples))):
-            yield from findings(record, DEAD_ADDRESS, name, address,
-                                lambda sample: address in dead_addresses(sample, name))
+            for kind in (DEAD_ADDRESS, STRANGER):
+                yield from findings(record, kind, name, address, lambda sample: kind_in(sample) == kind)
 
 
 def is_empty(sample, name):
     return bool(sample.answers[name]) and not any(sample.answers[name].values()) and not sample.working[name]
 
 
+def is_paging(record, name, at):
+    """Returns whether the latest message about the name is critical. That of a service covers its tags."""
+    tag, _, service = name.rpartition(".")
+    latest = {alert.id: alert.severity for alert in record.alerts if alert.service == service and alert.at <= at}
+    return "critical" in (latest.get(None), latest.get(f"tag {tag}"))
+
+
+def judge_pages(record):
+    """Finds the periods in which nothing had worked for PAGED_S without a page, whatever DNS returned meanwhile."""
+    for name in (name for name in record.samples[0].working if "." not in name or name in record.check_tags):
+        for times in record.periods(lambda sample: not sample.working[name]):
+            unpaged = [at for at in times if at > times[0] + PAGED_S and not is_paging(record, name, at)]
+            if unpaged:
+                yield Finding(MISSING_PAGE, name, unpaged[0], len(unpaged) * SAMPLE_S, True,
+                              f"{name} had no page after {unpaged[0] - times[0]:.0f} s without a working instance")
+
+
 def judge_alerts(record):
     """Finds outages that did not send exactly one critical message and one recovery, and alerts without a cause."""
     def is_uneventful(at):
-        return any(begin <= at <= end for begin, end in record.uneventful)
+        return is_within(record.uneventful, at)
 
     delay_s = GROUP_WAIT_S + HANDOVER_S + MARGIN_S
     for name in (name for name in record.samples[0].working if "." not in name):
@@ -99,7 +136,8 @@ def judge_alerts(record):
                 continue
             began = times[0] - SAMPLE_S  # The message may precede the first sample.
             own = [a for a in record.alerts if (a.service, a.id) == (name, None) and a.at >= began]
-            sent = [a.event for a in own if a.at <= times[-1] + RETURN_S + delay_s]
+            sent = ["service_down"] if is_paging(record, name, began) else []  # It paged while it had last resorts.
+            sent += [a.event for a in own if a.at <= times[-1] + RETURN_S + delay_s]
             if sent != ["service_down", "service_up"]:
                 yield Finding(MISSED_ALERT, name, times[0], seconds, True,
                               f"{name} was down for {seconds} s, and the notifier received {sent}")
@@ -116,14 +154,14 @@ def judge_alerts(record):
 
 
 def judge_lookups(record):
-    """Finds the calls of getaddrinfo that no name server answered. No step is an excuse for that."""
+    """Finds the calls of getaddrinfo that no name server answered. The only excuse is that there was none."""
     for lookup in record.lookups:
-        if lookup.has_failed:
+        if lookup.has_failed and not is_within(record.downtimes, lookup.at):
             yield Finding(FAILED_LOOKUP, lookup.name, lookup.at, lookup.seconds, True,
                           f"getaddrinfo failed for {lookup.name} after {lookup.seconds:.1f} s")
 
 
-JUDGES = (judge_outages, judge_dead_addresses, judge_alerts, judge_lookups)
+JUDGES = (judge_outages, judge_dead_addresses, judge_pages, judge_alerts, judge_lookups)
 
 
 def judge(record):
@@ -143,6 +181,8 @@ def describe(sample, name):
 def timeline(record, names, begin, end):
     """Returns lines with the events and each change of the names, in seconds from `begin`."""
     lines = [(at, text) for at, text in record.events if begin <= at < end]
+    lines += [(a.at, f"    the notifier receives {a.event} of {a.service} {a.id or ''}") for a in record.alerts
+              if begin <= a.at < end and a.severity != "warning" and a.service in {n.split(".")[-1] for n in names}]
     samples = [sample for sample in record.samples if begin <= sample.at < end]
     for name in names:
         lines += [(next(run).at, text) for text, run in groupby(samples, lambda sample: describe(sample, name))]

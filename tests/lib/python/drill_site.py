@@ -17,7 +17,7 @@ import processes
 from agent_process import Agent
 from certificates import ClusterCredentials, write_secret
 from cluster_failures import ETCD_ARGS
-from drill_judge import GROUP_WAIT_S, Allowance, Record
+from drill_judge import GROUP_WAIT_S, HANDOVER_S, Allowance, Record, is_paging
 from drill_observer import Observer, receive_alerts
 from hosts import NETWORK, Namespace
 from local_resolver import LocalResolver
@@ -40,6 +40,10 @@ SERVICES = (
     Service("mail", 8007, "run", False, 1),
 )
 NAMES = [s.name for s in SERVICES] + [f"{s.tag}.{s.name}" for s in SERVICES if s.tag]
+
+
+def backend_command(port, state_path):
+    return [sys.executable, "-IS", source_path("tests/lib/fakes/drill_backend.py"), str(port), state_path]
 
 
 class ApplicationHost:
@@ -89,7 +93,7 @@ class Instance:
 
     def start(self):
         name, port = self.service.name, self.service.port
-        command = [sys.executable, "-IS", source_path("tests/lib/fakes/drill_backend.py"), str(port), self.state_path]
+        command = backend_command(port, self.state_path)
         checks = [f"http://:{port}/health"] if self.service.has_check else []
         if self.service.client == "run":
             command = [*self.host.wrapper, self.host.client, "run", *self.host.client_options, "--service", name,
@@ -100,6 +104,12 @@ class Instance:
             wait_until(self.is_listening)  # Without a check, the agent would register it too early.
             if not self.service_file.exists():
                 self.write_service_file(checks)
+
+    def start_stranger(self):
+        """Starts a program on the instance's port that passes /health, but accepts no requests and has no client."""
+        with self.host.network:
+            self.process = subprocess.Popen(backend_command(self.service.port, os.devnull), stdout=subprocess.DEVNULL)
+        wait_until(self.is_listening)
 
     def is_listening(self):
         with self.host.network, socket.socket() as s:
@@ -137,7 +147,7 @@ class Site(cluster_faults.Cluster):
     """A single server is a standalone one. `programs` is a directory with those of another release."""
 
     def __init__(self, directory, rng, n_servers=cluster_faults.NODES, programs=None):
-        self.directory, self.rng, self.record = directory, rng, Record()
+        self.directory, self.rng, self.record = directory, rng, Record(check_tags=("primary.db",))
         self.client = os.path.join(programs, "rollcall") if programs else os.environ["ROLLCALL"]
         addresses = [f"{NETWORK}{1 + n}" for n in range(n_servers)]
         self.credentials = ClusterCredentials(directory, ",IP:".join(addresses))
@@ -219,5 +229,9 @@ class Site(cluster_faults.Cluster):
         raise AssertionError(f"still missing after {seconds} s: {', '.join(missing())}")
 
     def settle(self):
+        """Also waits for the messages of recovery, which the next step could delay or cancel."""
         self.wait_served(self.instances, 60)
         time.sleep(REST_S)
+        with contextlib.suppress(AssertionError):  # The judges report a message that never comes.
+            wait_until(lambda: not any(is_paging(self.record, name, time.monotonic()) for name in NAMES),
+                       GROUP_WAIT_S + HANDOVER_S)

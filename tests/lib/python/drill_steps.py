@@ -12,19 +12,22 @@ import cluster_failures
 import cluster_faults
 from certificates import reload
 from cluster_faults import HEALING_S, NODES, PORT
-from drill_judge import GROUP_WAIT_S, RETURN_S
+from drill_judge import GROUP_WAIT_S, MARGIN_S, PAGED_S, RETURN_S, SAMPLE_S
 from drill_site import SERVICES, Instance
 
 # From health-checks.md, cluster-failures.md and application-hosts.md.
 EXIT_S = 0.5      # The process dies, and it has an HTTP check or is the child of `rollcall run`.
 PROBED_S = 8      # The host dies, and the servers run the check.
 SILENT_S = 13     # The host dies, and the servers have no check.
-LAST_S = 40       # Less than half of the service would remain.
+LAST_S = 40       # The name has no instance that works.
+STRANGER_S = 15   # Another machine has taken the address and port of a dead host.
 WANDER_S = 7      # Two servers are dead, and an agent tries them too before each report to the third.
 PROMOTION_S = 6   # The primary's host freezes, and a replica is promoted.
 LEASE_SLACK_S = 3
 
 FAULT_S = 45
+OUTAGE_S = PAGED_S + 3  # long enough that a missing page shows
+REUSE_S = 15      # A dead host's address is given to another machine after this time.
 RECONNECT_S = 15  # Clients and servers have found each other again after this time.
 
 
@@ -32,15 +35,28 @@ def is_spare(instance):
     return instance.service.count > 1
 
 
-def dead_host_s(instance):
-    if not is_spare(instance):
-        return LAST_S
+def one_host_s(instance):
     return PROBED_S if instance.service.client == "run" and instance.service.has_check else SILENT_S
 
 
+def needed_host(site):
+    """Returns a host on which some name has its only instance."""
+    return site.rng.choice([i for i in site.instances if i.has_tag or not is_spare(i)]).host
+
+
+def allow_dead(site, victims, spare_s, last_s=LAST_S):
+    """A name must drop a victim sooner if it has another instance. `spare_s` maps a victim to that time."""
+    surviving = {name for instance in site.instances if instance not in victims for name in instance.names}
+    for instance in victims:
+        for name in instance.names:
+            site.allow([name], instance.address, spare_s(instance) if name in surviving else last_s)
+
+
 def crash(site, instance, allowed_s):
+    """The instance is the last resort of its tag, if it has one."""
     site.note(f"{instance} crashes")
-    site.allow(instance.names, instance.address, allowed_s)
+    site.allow(instance.names[:1], instance.address, allowed_s)
+    site.allow(instance.names[1:], instance.address, LAST_S)
     instance.signal_backend(signal.SIGKILL)
     instance.process.wait()
 
@@ -50,26 +66,47 @@ def recover(site, instance):
     instance.start()
 
 
-def disconnect(site, host, allowed_s):
-    """`allowed_s` maps an instance to the time for which it may stay in DNS."""
+def withdraw(site, instance):
+    site.note(f"{instance} stops")
+    instance.retire()
+    site.instances.remove(instance)
+
+
+def disconnect(site, host):
     site.note(f"{host.address} stops responding")
-    for instance in site.select(host=host):
-        site.allow(instance.names, instance.address, allowed_s(instance))
     site.hosts.cut(host.network.number)
 
 
-def power_off(site, host, allowed_s):
-    disconnect(site, host, allowed_s)
-    host.agent.kill()
-    for instance in site.select(host=host):
+def power_off(site, hosts, spare_s=lambda instance: SILENT_S, last_s=LAST_S):
+    victims = [instance for instance in site.instances if instance.host in hosts]
+    allow_dead(site, victims, spare_s, last_s)
+    for host in hosts:
+        disconnect(site, host)
+    for host in hosts:
+        host.agent.kill()
+    for instance in victims:
         instance.kill()
 
 
-def restart_server(site, node):
-    site.note(f"{node.name} restarts")
+def lose_hosts(site, hosts):
+    """Servers that hear no client may be the ones that are cut off, so they keep every address until a host is back."""
+    is_blind = all(instance.host in hosts for instance in site.instances)
+    power_off(site, hosts, last_s=OUTAGE_S + SILENT_S if is_blind else LAST_S)
+    time.sleep(OUTAGE_S)
+    for host in hosts:
+        site.boot(host)
+
+
+def restart_server(site, node, down_s=0):
+    site.note(f"{node.name} stops")
+    begin = time.monotonic()
     node.end()
+    time.sleep(down_s)
+    site.note(f"{node.name} starts")
     node.start()
     node.wait(HEALING_S)
+    if len(site.nodes) == 1:  # A sample sends its queries a little after its time.
+        site.record.downtimes.append((begin - SAMPLE_S, time.monotonic() + MARGIN_S))
 
 
 def restart_servers(site):
@@ -95,6 +132,11 @@ def blocked(site, hosts):
     return filtered(site, f"port {PORT} is blocked for {addresses}", rule)
 
 
+def standalone(site):
+    """As the first step of a schedule, this gives it a single server with SQLite."""
+    assert len(site.nodes) == 1, "standalone must be the first step"
+
+
 # ── ordinary life ──
 
 def deploy(site):
@@ -109,9 +151,7 @@ def redeploy(site, service):
         site.instances.append(new)
         recover(site, new)
         site.wait_served([new], 30)
-        site.note(f"{old} stops")
-        old.retire()
-        site.instances.remove(old)
+        withdraw(site, old)
 
 
 def reboot(site):
@@ -175,7 +215,7 @@ def restart_agent_of(site, host):
 
 def lose_host(site):
     host = site.rng.choice(site.applications)
-    power_off(site, host, dead_host_s)
+    power_off(site, [host], one_host_s)
     time.sleep(FAULT_S)
     site.boot(host)
 
@@ -183,8 +223,7 @@ def lose_host(site):
 # ── faults ──
 
 def block_one_host(site):
-    needed = [instance for instance in site.instances if instance.has_tag or not is_spare(instance)]
-    with blocked(site, [site.rng.choice(needed).host]):
+    with blocked(site, [needed_host(site)]):
         time.sleep(FAULT_S)
 
 
@@ -291,11 +330,12 @@ def lose_two_servers(site):
 
 
 def lose_host_without_etcd(site):
+    """The host has the most clients, which must not count as that many silent hosts."""
     site.note("etcd dies")
     start_etcd = cluster_failures.everywhere(cluster_faults.kill_member)(site, 0)
     time.sleep(5)
-    host = site.rng.choice(site.applications)
-    power_off(site, host, lambda instance: LAST_S)
+    host = max(site.applications, key=lambda host: len(site.select(host=host, client="run")))
+    power_off(site, [host])
     time.sleep(FAULT_S)
     site.note("etcd starts")
     start_etcd()
@@ -307,8 +347,10 @@ def freeze_primary(site):
     """The primary's host stops responding, a replica is promoted, and the old primary returns as a replica."""
     [old] = site.select(name="db", has_tag=True)
     new = site.rng.choice(site.select(name="db", has_tag=False))
-    disconnect(site, old.host, lambda instance: PROMOTION_S if instance is old else dead_host_s(instance))
+    allow_dead(site, [instance for instance in site.select(host=old.host) if instance is not old], one_host_s)
     site.allow(["db"], old.address, SILENT_S)
+    site.allow(["primary.db"], old.address, PROMOTION_S)
+    disconnect(site, old.host)
     site.note(f"{new} is promoted")
     new.set_role(True)
     time.sleep(16)
@@ -328,7 +370,96 @@ def overwrite_instance(site):
     time.sleep(20)
 
 
+def lose_most_hosts(site):
+    """Only the host of a replica survives, and nothing promotes it."""
+    survivor = site.rng.choice(site.select(name="db", has_tag=False)).host
+    lose_hosts(site, [host for host in site.applications if host is not survivor])
+
+
+def lose_database_hosts(site):
+    lose_hosts(site, [instance.host for instance in site.select(name="db")])
+
+
+def lose_all_hosts(site):
+    lose_hosts(site, site.applications)
+
+
+def lose_tagged_hosts(site):
+    """The canary spreads to three hosts, which die. Their tag has no other instance, but their service has one."""
+    web = site.select(name="web")
+    added = [Instance(web[0].service, host, has_tag=True)
+             for host in site.applications if not site.select(name="web", host=host)]
+    for instance in added:
+        site.instances.append(instance)
+        recover(site, instance)
+    site.wait_served(added, 30)
+    lose_hosts(site, [instance.host for instance in site.select(name="web", has_tag=True)])
+    site.settle()
+    for instance in added:
+        withdraw(site, instance)
+
+
+def reuse_address(site):
+    """A host dies, and another machine gets its address and listens on its ports."""
+    host = needed_host(site)
+    power_off(site, [host], one_host_s, last_s=REUSE_S + STRANGER_S)
+    arrival = time.monotonic() + REUSE_S
+    for instance in site.select(host=host):
+        instance.start_stranger()
+    time.sleep(max(0, arrival - time.monotonic()))
+    site.note(f"a stranger has {host.address}")
+    site.hosts.plug(host.network.number)
+    time.sleep(OUTAGE_S - REUSE_S)
+    for instance in site.select(host=host):
+        instance.kill()
+    site.record.strangers[host.address].append((arrival, time.monotonic()))
+    site.boot(host)
+
+
+def fill_etcd(site):
+    """A node restarts while etcd accepts no writes. Then a backend crashes, and another host dies."""
+    site.note("etcd is full")
+    free_etcd = cluster_failures.exceed_quota(site, 0)
+    restart_server(site, site.rng.choice(site.nodes))
+    time.sleep(5)
+    instance = site.rng.choice(site.select(name="db", has_tag=False))
+    host = site.rng.choice([host for host in site.applications if host is not instance.host])
+    crash(site, instance, SILENT_S)
+    power_off(site, [host])
+    time.sleep(FAULT_S)
+    site.note("etcd has space")
+    free_etcd()
+    recover(site, instance)
+    site.boot(host)
+
+
+def restart_during_block(site):
+    """Each server in turn is down for long enough that the others adopt its silent instances. None may be lost."""
+    with blocked(site, site.applications):
+        time.sleep(site.rng.uniform(3, 5))  # The first one stops when it is about to notice the block.
+        for node in site.nodes:
+            restart_server(site, node, down_s=20)
+        time.sleep(SILENT_S)
+        site.wait_served(site.instances, RETURN_S)
+
+
+def return_blocked(site):
+    """The server is down for longer than a lease, and no client can reach it afterwards."""
+    with blocked(site, site.applications):
+        restart_server(site, site.nodes[0], down_s=35)
+        time.sleep(FAULT_S)
+        site.wait_served(site.instances, RETURN_S)
+
+
+def return_late(site):
+    restart_server(site, site.nodes[0], down_s=60)
+    time.sleep(5)
+
+
 ORDINARY = (deploy, reboot, slow_backends, crash_backend, lose_service, restart_a_server, restart_agent, lose_host)
 FAULTS = (block_one_host, block_all_hosts, expire_certificates, cut_off_drained, slow_handshakes, stall_backends,
-          lose_two_servers, lose_host_without_etcd, freeze_primary, overwrite_instance, lose_each_server)
+          freeze_primary, overwrite_instance, lose_most_hosts, lose_database_hosts, lose_all_hosts, lose_tagged_hosts,
+          reuse_address)
+CLUSTER_FAULTS = (lose_two_servers, lose_host_without_etcd, lose_each_server, fill_etcd, restart_during_block)
+STANDALONE_FAULTS = (return_blocked, return_late)
 UNEVENTFUL = (deploy, reboot, slow_backends, restart_a_server, restart_agent)  # These must send no alert.

@@ -12,6 +12,7 @@ import json
 import os
 import shutil
 import signal
+import ssl
 import subprocess
 import tempfile
 import urllib.error
@@ -93,7 +94,7 @@ class Etcd:
         self.directory = tempfile.mkdtemp(prefix="rollcall-etcd-")
         places = list(hosts) if hosts is not None else [None] * n
         ports = free_ports(3 * n) if hosts is None else [2379, 2380, 2381] * len(places)
-        self.ctl_args = []
+        self.tls, self.ctl_args = tls, []
         if tls is not None:
             args = [*args, f"--cert-file={tls}/server.pem", f"--key-file={tls}/server.key",
                     f"--trusted-ca-file={tls}/ca.pem", "--client-cert-auth"]
@@ -178,8 +179,12 @@ class Etcd:
     def set_full(self, is_full):
         """Raises or clears the NOSPACE alarm, with which etcd enforces its quota."""
         body = json.dumps({"action": "ACTIVATE" if is_full else "DEACTIVATE", "alarm": "NOSPACE", "memberID": 1})
+        url, context = self.members[0].url + "/v3/maintenance/alarm", None
+        if self.tls is not None:
+            context = ssl.create_default_context(cafile=f"{self.tls}/ca.pem")
+            context.load_cert_chain(f"{self.tls}/client.pem", f"{self.tls}/client.key")
         with self.members[0].host:
-            urllib.request.urlopen(self.members[0].url + "/v3/maintenance/alarm", body.encode(), TIMEOUT_S).close()
+            urllib.request.urlopen(url, body.encode(), TIMEOUT_S, context=context).close()
 
     def revision(self):
         return json.loads(self.ctl_at(0, "endpoint", "status", "--write-out=json"))[0]["Status"]["header"]["revision"]
