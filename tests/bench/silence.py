@@ -19,6 +19,7 @@ QUICK = {"seconds": 7.0, "services": 20}
 PER_HOST = 100
 PORT = 8080
 RENEW_S = 2.5
+INCOMPLETE_S = 5  # The clients fall silent one after another, and names prefer those that have not yet.
 # (store, instances in each service or None for all, whether the server reaches them)
 CASES = (("sqlite", 10, True), ("sqlite", None, True), ("sqlite", None, False), ("etcd", 10, True))
 
@@ -80,14 +81,18 @@ def measure(store, per_service, is_reachable, args, directory):
             client.renew()
             time.sleep(RENEW_S / len(clients))
 
-        cpu, start, fewest = machine.cpu_seconds(server.pid), time.monotonic(), len(clients) * PER_HOST
+        cpu, start, count = machine.cpu_seconds(server.pid), time.monotonic(), len(clients) * PER_HOST
+        fewest, incomplete_s, sampled = count, 0.0, start
         while time.monotonic() < start + args.seconds:
-            info = server.info()
-            fewest = min(fewest, int(info["state_passing"]) + int(info["state_warning"]))
+            served, now = int(server.info()["served"]), time.monotonic()
+            fewest = min(fewest, served)
+            if served < count:
+                incomplete_s += now - sampled
+            sampled = now
             if is_reachable:  # Otherwise the queue is full, so the kernel drops the probes.
                 close_connections(listener)
             time.sleep(0.1)
-        return fewest, (machine.cpu_seconds(server.pid) - cpu) / args.seconds
+        return fewest, incomplete_s, (machine.cpu_seconds(server.pid) - cpu) / args.seconds
 
 
 def run(args, directory, progress):
@@ -95,17 +100,20 @@ def run(args, directory, progress):
     if reason := hosts.skip_reason():
         raise machine.Failure(reason)
     cases = [case for case in CASES if case[0] != "etcd" or tools.find("etcd")]
-    count, rows, goals = args.services * 10, [], report.Goals()
+    count, rows, longest_s, goals = args.services * 10, [], 0.0, report.Goals()
     progress.plan(len(cases) * args.seconds)
     for number, (store, per_service, is_reachable) in enumerate(cases):
         progress.step(f"{count:,} silent instances with {store}", args.seconds)
         own = os.path.join(directory, str(number))
         os.mkdir(own)
-        fewest, cpu = measure(store, per_service, is_reachable, args, own)
-        rows.append((store, per_service or count, "open" if is_reachable else "unreachable", fewest, f"{cpu:.2f}"))
-    goals.at_least("instances that stay served", min(row[3] for row in rows), count, "{:,}")
+        fewest, incomplete_s, cpu = measure(store, per_service, is_reachable, args, own)
+        longest_s = max(longest_s, incomplete_s)
+        rows.append((store, per_service or count, "open" if is_reachable else "unreachable", fewest,
+                     f"{incomplete_s:.1f}", f"{cpu:.2f}"))
+    goals.at_most("seconds in which some are not served", longest_s, INCOMPLETE_S, "{:.1f}")
     return "\n\n".join([
         f"The clients of {count:,} instances on {count // PER_HOST} hosts fall silent for {args.seconds:.0f} s, with "
         "the default lease of 30 s. Their last renewals are spread over 2.5 s. etcd has three members and one node.",
-        report.table(("store", "instances per service", "ports", "fewest served", "CPU, in cores"), rows),
+        report.table(("store", "instances per service", "ports", "fewest served", "seconds incomplete",
+                      "CPU, in cores"), rows),
         "### Silent clients: goals", goals.text()])

@@ -294,3 +294,22 @@ def test_old_node_presents_its_certificate(cluster, programs, tmp_path):
         assert node.redis_unix().execute_command("RENEW", "web", peer) > 0
         assert "rejected the handshake" not in node.log()
         node.wait_log(f"event=node_connected node={peer}")
+
+
+def test_old_node_serves_what_the_name_has_chosen(mixed):
+    new, both = mixed["new"], list(mixed.values())
+    failure = ["CRITICAL", "HTTP 500", "FAILURE", "error", "FAILING", 3]
+    new.call("REGISTER", "web", CHANGING, 80, "ID", "a", "CHECK", "ttl 1h")
+    new.call("REPORT", "web", "a", "PASSING")
+    wait_served(both, "web", CHANGING)
+    new.call("REPORT", "web", "a", *failure)
+    wait_until(lambda: instance(new, "web", "a")["state"] == "critical")
+    new.call("REGISTER", "witness", STEADY, 80)  # The old node receives this after the failure.
+    wait_served(both, "witness", STEADY)
+    assert mixed["old"].query_records(new.name("web")) == [CHANGING]
+
+    new.call("REGISTER", "web", STEADY, 80, "ID", "b")
+    wait_served(both, "web", STEADY)
+    new.call("DEREGISTER", "web", "b")
+    wait_served(both, "web", CHANGING)
+    assert_nothing_was_rejected(both)
