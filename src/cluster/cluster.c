@@ -174,6 +174,7 @@ void cluster_save_nodes(const struct cluster *c, struct buf *out)
         if (n->owner.ns_offer[0] != '\0')
             buf_printf(out, "ns_offer=%s\n", n->owner.ns_offer);
     }
+    buf_printf(out, "feature_level=%u\n", (unsigned)nodes_feature_level(liveness_node_list(c->membership)));
 }
 
 uint64_t cluster_saved_nodes_version(const struct cluster *c)
@@ -193,6 +194,9 @@ void cluster_preload_nodes(struct cluster *c, const char *text)
         if (cluster_store_preload_node(c->store, name, address, token, offer) != 0)
             return;
     }
+    unsigned level;
+    if (sscanf(text, " feature_level=%u", &level) == 1)
+        liveness_assume_feature_level(c->membership, level);
 }
 
 void cluster_set_ns_offer(struct cluster *c, const char *offer)

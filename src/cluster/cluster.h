@@ -110,8 +110,8 @@ bool cluster_may_preload(const struct cluster *c);
 /* Queues an instance from a local snapshot for the registry. It lasts until the initial load, and is never written to
  * etcd. Returns 0, ERR_NOMEM or ERR_FORMAT. */
 int cluster_preload(struct cluster *c, const struct store_record *saved, uint64_t snapshot_revision) MUST_CHECK;
-/* Appends the lines "NAME ADDRESS TOKEN" and "ns_offer=OFFER" for each recent node, for a local snapshot. The tokens
- * are secret. */
+/* Appends the lines "NAME ADDRESS TOKEN" and "ns_offer=OFFER" for each recent node, and then "feature_level=N", for a
+ * local snapshot. The tokens are secret. */
 void cluster_save_nodes(const struct cluster *c, struct buf *out);
 uint64_t cluster_saved_nodes_version(const struct cluster *c); /* Grows with each new line, token or offer. */
 /* Assumes until the initial load that the nodes in such a text still run, so that this node can talk to them. Stops at

@@ -83,14 +83,15 @@ static void services_page_when_all_hosts_die(struct trial *t)
     expect_page_until(t, LONG_MS, "web");
 }
 
-static void reuse_the_address_of_db(struct trial *t, unsigned other_hosts)
+static void reuse_the_address_of_db(struct trial *t, unsigned other_hosts, uint32_t after_ms)
 {
     start_over(t);
     add(t, HOST(1), primary);
+    add(t, HOST(1), (struct backend_options){.service = "cache"}); /* Its silence is written at the same time. */
     add(t, other_hosts, web);
     settle(t);
     begin(t, HOST_DIES, HOST(1));
-    wait_until(t, 15 * SECOND);
+    wait_until(t, after_ms);
     begin(t, STRANGER_ARRIVES, HOST(1));
     expect_within(t, 15 * SECOND, "db", NO_HOST);
     expect_within(t, 15 * SECOND, "primary.db", NO_HOST);
@@ -101,8 +102,10 @@ static void reuse_the_address_of_db(struct trial *t, unsigned other_hosts)
 
 static void a_stranger_does_not_inherit_a_name(struct trial *t)
 {
-    reuse_the_address_of_db(t, HOSTS(2, 4));
-    reuse_the_address_of_db(t, NO_HOST); /* The silence of a single client says nothing about the server. */
+    reuse_the_address_of_db(t, HOSTS(2, 4), 15 * SECOND);
+    reuse_the_address_of_db(t, HOSTS(2, 4), 11 * SECOND);
+    reuse_the_address_of_db(t, NO_HOST,
+                            15 * SECOND); /* The silence of a single client says nothing about the server. */
 }
 
 /* ── the servers or the way to them fail ── */
@@ -234,6 +237,28 @@ static void a_full_etcd_is_like_one_that_is_down(struct trial *t)
     expect_same_time(t, "the removal of a host", time_to_leave_after_restart(t, ETCD_FULL, HOST_DIES), death_ms);
 }
 
+static void lose_host_after_restart(struct trial *t, enum fault_kind etcd_fault, unsigned host)
+{
+    start_over(t);
+    start_four_web_hosts(t);
+    lose_etcd(t, etcd_fault);
+    begin(t, SERVER_STOPS, SERVER(1));
+    wait_until(t, 5 * SECOND);
+    end(t, SERVER_STOPS, SERVER(1));
+    expect_until(t, 3 * SECOND, "web", FOUR_HOSTS);
+    begin(t, HOST_DIES, host);
+    expect_within(t, 13 * SECOND, "web", FOUR_HOSTS & ~host);
+    expect_until(t, LONG_MS, "web", FOUR_HOSTS & ~host);
+}
+
+static void a_node_that_has_just_restarted_notices_a_death(struct trial *t)
+{
+    for (unsigned k = 1; k <= 3; k++) { /* Each of these hosts uses another node. */
+        lose_host_after_restart(t, ETCD_FULL, HOST(k));
+        lose_host_after_restart(t, ETCD_DOWN, HOST(k));
+    }
+}
+
 /* Host 1 has one process of `web`, and these others. With four, it has most of all processes. */
 static uint32_t time_to_leave_with_processes(struct trial *t, unsigned n_others)
 {
@@ -339,6 +364,7 @@ static const struct outcome {
     {NAMED(a_name_is_complete_after_that_cut), EVERYWHERE},
     {NAMED(failing_newcomers_are_not_served), EVERYWHERE},
     {NAMED(a_full_etcd_is_like_one_that_is_down), IN_CLUSTER},
+    {NAMED(a_node_that_has_just_restarted_notices_a_death), IN_CLUSTER},
     {NAMED(a_host_counts_once_without_etcd), IN(CLUSTER_SERVER)}, /* It has no checks, so one layout is enough. */
     {NAMED(names_do_not_depend_on_etcd), IN_CLUSTER},
     {NAMED(an_outsider_cannot_empty_a_name), EVERYWHERE},

@@ -61,7 +61,7 @@ static const char *describe_finding(const struct explanation *x, const struct in
     char detail[CHECKS_REASON_MAX], age[DURATION_TEXT_MAX];
     bool is_probed = spec_is_checked_by_server(i->spec, i->service->policy.check);
     if (i->is_silent && i->owner == NULL && !is_probed && spec_has_keeper(i->spec))
-        snprintf(detail, sizeof(detail), "its client was last heard %s ago",
+        snprintf(detail, sizeof(detail), "its client has not been heard for at least %s",
                  duration_format_approx(x->rq->time->now_ms - i->checks->renewed_ms, age));
     else
         (void)checks_reason(i->checks, detail);

@@ -208,7 +208,7 @@ static void write_output(const struct reply *instance, const struct reply *check
     if (silent_ms < 0 || !ascii_has_prefix(reply_field_text(check, "check", ""), CHECK_DELEGATED))
         return;
     separate(out, " ");
-    buf_printf(out, "(reported %s ago)", duration_format_approx((uint64_t)silent_ms, age));
+    buf_printf(out, "(at least %s old)", duration_format_approx((uint64_t)silent_ms, age));
 }
 
 /* Adds one row to the table of check results. */

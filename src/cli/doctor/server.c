@@ -178,10 +178,10 @@ int doctor_find_server(struct doctor *d, struct err *e)
     choose_domain(d);
     if (is_connected)
         choose_address(d, &c);
+    if (is_connected)
+        choose_service(d, &c);
     if (d->requested_name != NULL)
         set_service(d, d->requested_name);
-    else if (is_connected)
-        choose_service(d, &c);
     client_close(&c);
     return rc;
 }

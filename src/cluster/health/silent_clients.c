@@ -19,10 +19,10 @@ struct client_record {
     uint64_t revision; /* Of the instance while this node listened. */
     uint64_t since_ms; /* When any node last received a renewal, or else when this node began to listen. */
     bool was_heard;    /* It is the former. */
-    /* The remaining members describe the probes of the port since then. */
+    uint64_t open_ms;  /* The latest successful probe of the port, or 0. */
+    /* The remaining members describe the probes after since_ms. */
     enum sign port;
     unsigned n_failures;
-    uint64_t open_ms;    /* The latest success, or 0. */
     uint64_t replied_ms; /* The first reply, or 0. */
 };
 
@@ -136,7 +136,7 @@ void silent_clients_receive(struct silent_clients *s, const struct instance *i)
     c->was_heard = true;
     c->port = SIGN_PENDING;
     c->n_failures = 0;
-    c->open_ms = c->replied_ms = 0;
+    c->replied_ms = 0;
 }
 
 static void count_client(struct silent_clients *s, const struct instance *i, bool is_heard)
@@ -222,9 +222,9 @@ static void on_port_result(void *arg, uint64_t key, const struct probe_result *r
 void silent_clients_probe(struct silent_clients *s, struct confirmer *confirmer, const struct instance *i)
 {
     const struct client_record *c = find_judged_client(s, i);
-    if (c == NULL || !(is_quiet(s, c, i) || instance_is_overdue(i)) || !spec_has_keeper(i->spec))
+    if (c == NULL || !spec_has_keeper(i->spec) || !spec_may_accept_tcp(i->spec))
         return;
-    if (spec_may_accept_tcp(i->spec))
+    if (s->is_deaf || is_quiet(s, c, i) || instance_is_overdue(i)) /* A deaf node must see the port while it is open. */
         confirm_probe_port(confirmer, i,
                            (struct port_listener){.on_result = on_port_result, .arg = s, .key = c->by_key.hash});
 }

@@ -9,6 +9,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/minmax.h"
 #include "base/text/cstr.h"
 #include "base/text/host_port.h"
 
@@ -73,6 +74,11 @@ void liveness_init(struct membership *m)
     m->node_list = (struct node_list){
         .self = self, .find = find_owner, .report = report_owner, .set_reads_consul = set_reads_consul};
     m->node_list.is_one_host = strcmp(self->host, "127.0.0.1") == 0 || strcmp(self->host, "::1") == 0;
+}
+
+void liveness_assume_feature_level(struct membership *m, uint32_t level)
+{
+    m->node_list.feature_level = MIN(level, (uint32_t)FEATURE_LEVEL_OWN);
 }
 
 const struct node_list *liveness_node_list(const struct membership *m)

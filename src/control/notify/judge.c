@@ -243,12 +243,6 @@ static bool has_tag_check(const struct instance *i, const char *tag)
     return false;
 }
 
-/* Returns whether the instance works, as far as alerts are concerned. Protection mode has an alert of its own. */
-static bool is_working(const struct instance *i)
-{
-    return instance_is_healthy(i) || (i->is_failed && i->service->is_protected);
-}
-
 enum tag_state {
     TAG_UNUSED,
     TAG_MISSING, /* An instance could get the check tag. */
@@ -264,9 +258,9 @@ static enum tag_state judge_tag(const struct service *s, const char *tag)
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
         bool has_tag = spec_has_check_tag(i->spec, tag);
         bool is_drained = kind_of_state[i->state] == ALERT_REMOVED;
-        if (has_tag && is_working(i))
+        if (has_tag && instance_is_healthy(i))
             return TAG_WORKING;
-        if (has_tag && instance_grade(i) != GRADE_DOWN)
+        if (has_tag && (instance_grade(i) != GRADE_DOWN || (i->is_failed && s->is_protected)))
             best = TAG_FAILING;
         else if (best == TAG_UNUSED && !is_drained && has_tag_check(i, tag))
             best = TAG_MISSING;
@@ -357,7 +351,7 @@ static struct service_facts gather_facts(const struct alert_table *table, const 
     const struct service *s = o->service;
     const struct alert_group *group = alerts_find_group(table, o->name);
     struct service_facts f = {
-        .n_served = s->is_protected ? service_served_count(s) : s->n_healthy,
+        .n_served = s->n_healthy,
         .has_failure = s->n_failed > 0, /* The table may have no room for their alerts. */
         .has_candidate = s->n_registered > s->by_state[STATE_DRAINING] + s->by_state[STATE_MAINTENANCE],
         .was_down = was_down,
@@ -389,7 +383,7 @@ static enum alert_kind reach_verdict(struct alert_tracker *tracker, const struct
         alert->has_removed_instance = is_lasting && (alert->has_removed_instance || o->is_removed_by_check);
         facts.has_failure |= alert->has_removed_instance;
     }
-    bool serves_only_critical = facts.n_served == 0 && o->service->n_chosen > 0;
+    bool serves_only_critical = facts.n_served == 0 && service_served_count(o->service) > 0;
     if (awaits_outage(tracker, o, "", serves_only_critical && !was_down))
         return ALERT_SERVICE_UP;
     enum service_verdict verdict = service_verdict(facts);

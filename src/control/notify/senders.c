@@ -4,7 +4,8 @@
 
 #include "control/notify/announcement.h"
 
-/* A node that is first only during an election, or while a change of the shared settings spreads, must not send. */
+/* A node that is first only during an election, or while a change of the shared settings spreads, must not send. The
+ * previous sender also needs time to save its state, if etcd has only just begun to accept writes again. */
 #define TAKEOVER_MS 2000
 
 int senders_init(struct senders *s, struct notify *notify, const struct node_list *nodes)
@@ -78,13 +79,14 @@ bool senders_has_notifier(const struct senders *s, const char *id)
     return false;
 }
 
-/* Returns true if `other` comes before this node, which does not lead. Without a session, this node comes last. */
+/* Returns true if `other` comes before this node, which does not lead. Without a session, this node comes last. During
+ * an etcd outage, the last leader stays first, as the other nodes assume. */
 static bool precedes_self(const struct node_list *nodes, const struct owner *other)
 {
     struct node_report own, report;
     (void)nodes->report(nodes, nodes->self, &own);
     (void)nodes->report(nodes, other, &report);
-    if (report.address == NULL) /* It has no session. */
+    if (own.is_leader || report.address == NULL)
         return false;
     return report.is_leader || own.address == NULL || strcmp(other->name, nodes->self->name) < 0;
 }
@@ -100,7 +102,7 @@ uint64_t senders_choose(struct senders *s, bool is_leader, uint64_t sending, uin
     if ((wanted & ~s->wanted) != 0)
         s->wanted_since_ms = now_ms;
     s->wanted = wanted;
-    if (is_leader || now_ms - s->wanted_since_ms >= TAKEOVER_MS)
+    if (now_ms - s->wanted_since_ms >= TAKEOVER_MS)
         return wanted;
     return sending & wanted;
 }

@@ -28,7 +28,7 @@ static const struct phrase {
     const char *many;     /* summary of several events: "web: 12 instances critical" */
     const char *sentence; /* wording in the message body, after "web: web-1 at 10.0.0.5:8080" */
 } phrases[] = {
-    {ALERT_SERVICE_DOWN, "down", "down", "is down: no instance is available"},
+    {ALERT_SERVICE_DOWN, "down", "down", "is down: no instance is healthy"},
     {ALERT_SHORTAGE, "missing", "shortages", "is missing"},
     {ALERT_CRITICAL, "critical", "instances critical", "has failed"},
     {ALERT_CRASHED, "crashed", "instances crashed", "has crashed"},

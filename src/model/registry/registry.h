@@ -222,7 +222,8 @@ int registry_save_failed(const struct registry *r, int (*each)(const struct stor
 /* Returns the remaining lease time to hand to a new process, or UINT64_MAX if permanent. It is at least
  * session_grace_ms, so that clients have time to reconnect, and exactly that for a lease that is bound to a session. */
 uint64_t registry_remaining_ms(const struct registry *r, struct instance *i, uint64_t now_ms);
-/* Shortens a restored lease to at most `left_ms`. Ignores unknown instances. Returns 0 or ERR_NOMEM. */
+/* Shortens a restored lease to at most `left_ms`. Ignores unknown instances, and silent ones, whose rest is only the
+ * latest extension and may end before this process has evidence for the next. Returns 0 or ERR_NOMEM. */
 int registry_shorten(struct registry *r, const char *service, const char *id, uint64_t left_ms, uint64_t now_ms,
                      struct effects *out) MUST_CHECK;
 /* Returns true if no store operation is in flight. */

@@ -113,7 +113,7 @@ int registry_shorten(struct registry *r, const char *service, const char *id, ui
     int rc = effects_reserve(out, 1, 0);
     if (rc != 0)
         return rc;
-    if (e == NULL || !entry_is_registered(e))
+    if (e == NULL || !entry_is_registered(e) || e->pub.is_silent)
         return 0;
     uint64_t old_ms = e->pub.deadline_ms;
     if (left_ms >= old_ms - now_ms)

@@ -86,7 +86,7 @@ struct node_list {
     bool is_one_host;          /* This node's address is 127.0.0.1 or ::1, so all nodes share its loopback interface. */
     bool lacks_etcd;           /* This node has lost etcd. */
     const struct owner *relay; /* The peer through which it still receives changes, or NULL. */
-    uint32_t feature_level;    /* The lowest of all nodes. That of 1.0 until the initial load is complete. */
+    uint32_t feature_level;    /* The lowest of all nodes. Until the initial load, a snapshot's or 1.0's. */
 };
 
 /* Returns the common feature level. `nodes` is NULL on a standalone server. */

@@ -178,7 +178,7 @@ def slow_backends(site):
     time.sleep(10)
     for flag in flags:
         flag.unlink()
-    time.sleep(10)  # The interval of the checks has grown to this, which would delay the next step's failover.
+    time.sleep(70)  # The next 40 probes get a longer timeout, which would delay the next step's failover.
 
 
 def crash_backend(site):

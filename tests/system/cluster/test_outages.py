@@ -220,6 +220,20 @@ def test_snapshot_is_served_but_never_written_back(cluster, tmp_path):
     assert not c.etcd.keys("/rollcall/instances/gone/")
 
 
+def test_node_that_starts_without_etcd_notices_a_silent_client(cluster, tmp_path):
+    c = cluster(nodes=0)
+    a = add_node(c, "a", tmp_path).start()
+    a.call("REGISTER", "web", "127.0.0.2", 80, "ID", "permanent", "TTL", 0)
+    a.call("REGISTER", "web", "127.0.0.3", 0, "ID", "silent", "TTL", "1h", "RENEW_TIMEOUT", 10)
+    wait_until(lambda: a.call("RENEW", "web", "silent") and any(b"127.0.0.3" in contents(path)
+                                                                 for path in snapshots(tmp_path, "a")))
+    a.kill()
+    c.etcd.stop()
+    launch_until(a, "event=snapshot_loaded")
+    c.wait_answer("web", ["127.0.0.2", "127.0.0.3"])
+    c.wait_answer("web", ["127.0.0.2"])
+
+
 def test_without_a_usable_snapshot_only_static_names_are_served(cluster, tmp_path):
     c = cluster(nodes=0)
     good = add_node(c, "good", tmp_path)

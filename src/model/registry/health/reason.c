@@ -46,6 +46,7 @@ char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_M
 {
     const struct instance *i = change->u.change.instance;
     bool has_only_remote_checks = i->owner != NULL && instance_n_checks(i) == 0;
+    bool is_from_overlay = finding_rules[i->finding].is_from_silence && !instance_is_overdue(i);
     if (change->u.change.reason != NULL)
         snprintf(out, CHECKS_REASON_MAX, "%s", change->u.change.reason);
     else if (i->owner != NULL && i->owner->is_down)
@@ -58,7 +59,7 @@ char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_M
         snprintf(out, CHECKS_REASON_MAX, "node %.100s is unreachable", i->owner->name);
     else if (has_only_remote_checks)
         snprintf(out, CHECKS_REASON_MAX, "reported by node %.100s", i->owner->name);
-    else if (finding_rules[i->finding].is_from_silence && !instance_is_overdue(i)) /* It is from the overlay. */
+    else if (is_from_overlay || i->finding == FINDING_GONE) /* The checks may pass, in the latter case at a stranger. */
         snprintf(out, CHECKS_REASON_MAX, "%s", finding_rules[i->finding].text);
     else
         (void)checks_reason(i->checks, out);

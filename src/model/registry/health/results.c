@@ -72,7 +72,7 @@ void probe_apply(struct entry *e, const struct event *ev, struct check_output ou
         c->has_succeeded = true;
     if (result.is_own_fault)
         e->pub.checks->blind_ms = now_ms;
-    if (!probe_is_unanswered(&e->pub.checks->specs[ev->u.probe.check], result.kind, result.timeout))
+    if (result.kind != FAILURE_TIMEOUT) /* Even a wait for the response proves nothing, on a kept connection. */
         silence_note_reply(&e->pub, now_ms);
 }
 

@@ -6,7 +6,8 @@
 #include "base/hash.h"
 #include "model/registry/private.h"
 
-#define CLAIMS 4096
+#define CLAIMS     4096
+#define BACKLOG_MS 1000 /* The silences of a few hosts are stored well within this time. */
 
 struct client_host {
     struct map_node node;
@@ -130,7 +131,8 @@ struct silence_counts registry_silence_counts(const struct registry *r)
 
 void hosts_observe(struct client_hosts *h, uint64_t now_ms)
 {
-    if (h->n_remote >= 2 && (h->n_remote_silent == h->n_remote || h->n_writes > 0))
+    bool is_store_behind = h->n_writes > 0 && now_ms >= h->writing_ms + BACKLOG_MS;
+    if (h->n_remote >= 2 && (h->n_remote_silent == h->n_remote || is_store_behind))
         h->blind_ms = now_ms;
 }
 

@@ -16,6 +16,7 @@ struct client_hosts {
     uint32_t n_hosts, n_silent, n_gone; /* Each includes the next. */
     uint32_t n_remote, n_remote_silent; /* The first two, without the hosts of the servers. */
     uint32_t n_writes;                  /* Silences that the store has yet to commit. */
+    uint64_t writing_ms;                /* When n_writes was last 0. */
     uint64_t blind_ms;                  /* When hosts_observe last found the server blind, or 0. */
 };
 
@@ -28,7 +29,7 @@ void hosts_count(struct registry *r, struct service *s, const struct instance_sp
 void hosts_fini(struct client_hosts *h);
 
 /* Updates blind_ms. The server is blind while it has several remote clients and hears none of them, and while silences
- * are being written, which may take seconds if there are thousands. Call it whenever a silent instance is reconciled,
+ * have been waiting for the store for over a second, as thousands may. Call it whenever a silent instance is reconciled,
  * which also happens just before its client's return is stored. */
 void hosts_observe(struct client_hosts *h, uint64_t now_ms);
 

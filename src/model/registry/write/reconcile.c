@@ -218,6 +218,8 @@ static int start_due_change(struct registry *r, struct entry *e, struct op **spa
     *spare = NULL;
     op->drains = e->pub.drains;
     if (cause == OP_SILENCE) {
+        if (r->hosts.n_writes == 0)
+            r->hosts.writing_ms = now_ms;
         op_persist(r, op, STORE_PUT, out);
     } else if (cause == OP_STATE) {
         op->verdict = flap_next_verdict(r, e, now_ms);

@@ -83,7 +83,7 @@ def test_last_instance_stays_in_dns(server):
     for _ in range(3):
         wait_for_a_probe(s)
     wait_until(lambda: state(s, "web", "a") == "critical")
-    outputs = [s.cli(*words, check=False).stdout for words in (["explain", "web"], ["ls", "web"], ["doctor"])]
+    outputs = [s.cli(command, "web", check=False).stdout for command in ("explain", "ls", "doctor")]
     if time.monotonic() - began < 25:
         assert is_served(s) and not s.call("EVENTS", "web")
         assert "as a last resort" in outputs[0] and "its port has refused connections" in outputs[0]

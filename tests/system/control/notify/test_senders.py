@@ -2,6 +2,7 @@
 
 import json
 import os
+import socket
 
 import pytest
 
@@ -107,6 +108,18 @@ def test_etcd_outage_reaches_every_notifier(cluster):
     c.etcd.members[0].kill()
     wait_until(lambda: sent(a, "all", "/etcd") == ["degraded /etcd"] == sent(last, "ops", "/etcd"))
     assert sent(last, "all") == []
+
+
+def test_last_leader_pages_for_a_service_during_an_etcd_outage(cluster):
+    c = cluster(nodes=0, options={**SHORT, "etcd.stale_after": "5s"})
+    leader, other = c.add_leader("b", config=notifier("ops")), c.add("a", config=notifier("ops"))
+    with socket.create_server(("127.0.0.1", 0)) as backend:
+        leader.call("REGISTER", "web", *backend.getsockname(), "CHECK", "tcp:// interval=200ms timeout=1s")
+        wait_until(lambda: leader.query_records(leader.name("web")))
+        c.etcd.members[0].kill()
+        wait_until(lambda: sent(leader, "ops", "/etcd"))  # Its session has run out by now.
+    wait_until(lambda: "service_down web/" in sent(leader, "ops"))
+    assert sent(other, "ops", "web") == []
 
 
 def test_a_restart_of_a_node_sends_nothing(cluster):

@@ -3,8 +3,10 @@
 import re
 import signal
 
+import pytest
+
 from dns_client import extended_error
-from listing import instance, state
+from listing import alerts, instance, state
 from waiting import stays, wait_until
 
 WEB = "web.service.local"
@@ -48,6 +50,15 @@ def test_mass_expiry_starts_protection_mode(server):
     assert re.search(r"web +10 +10 +10 lost, protection mode for (1h|\d+[ms])", listing), listing
     assert re.search(r"i0 .* lost (1h|\d+[ms])\S*, served", s.cli("ls", "web").stdout)
     s.wait_log("event=protection_started service=web")
+
+
+@pytest.mark.extended
+@pytest.mark.seconds(90)
+def test_service_that_only_protection_mode_serves_pages(server):
+    s = server(config=PROTECTION.format("1h"))
+    register_all(s)
+    wait_until(lambda: "service_down" in alerts(s, "web"), deadline=60)
+    assert sorted(s.query_records(WEB)) == ALL
 
 
 def test_protection_mode_ends_after_protect_time(server):

@@ -204,6 +204,16 @@ static void silent_instance_leaves_when_its_token_is_revoked(void **state)
     assert_false(is_served("a"));
 }
 
+static void silent_instance_outlasts_an_upgrade(void **state)
+{
+    run("restore web a 10.0.0.1 80 keeper=t@h1 silent=probed check=tcp:// state=passing away=1s " SOON_SILENT);
+    assert_int_equal(registry_shorten(f.registry, "web", "a", 5000, f.now_ms, &f.effects), 0);
+    effects_clear(&f.effects);
+    run("probe web a 0 passing");
+    run("at 60s");
+    assert_true(is_served("a"));
+}
+
 static void only_a_new_claim_of_the_same_endpoint_ends_the_stay(void **state)
 {
     static const struct {
@@ -398,6 +408,7 @@ int main(void)
         TEST(host_that_loses_its_instances_counts_until_the_mass_silence_ends),
         TEST(keeper_is_a_token_at_a_host),
         TEST(silent_instance_leaves_when_its_token_is_revoked),
+        TEST(silent_instance_outlasts_an_upgrade),
         TEST(only_a_new_claim_of_the_same_endpoint_ends_the_stay),
         TEST(lease_is_extended_in_steps_until_another_client_claims_the_port),
         TEST(portless_instance_yields_to_a_confirmed_one_in_a_mass_silence),
