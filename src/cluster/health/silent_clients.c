@@ -168,8 +168,11 @@ void silent_clients_update(struct silent_clients *s, struct instance *i)
     if (c == NULL)
         return;
     c->revision = i->revision;
+    bool is_heard = !is_quiet(s, c, i) && (c->was_heard || !i->is_silent);
+    if (s->is_deaf && c->port == SIGN_SUCCESS) /* All clients may use other nodes, so a port must stand in. */
+        is_heard = true;
     if (i->drains == 0 && !i->is_host_drained)
-        count_client(s, i, !is_quiet(s, c, i) && (c->was_heard || !i->is_silent));
+        count_client(s, i, is_heard);
 }
 
 static const struct node *owner_of(const struct silent_clients *s, const struct instance *i)

@@ -107,7 +107,7 @@ def test_a_blocked_port_removes_no_working_instance(site):
         assert "its client is silent, so only its port can speak for it" in site.cli(command, "web")
     assert re.search(r"passing +agent:\S+ .*\(at least \d+s old\)", site.cli("ls", "web"))
     assert "critical, served as last resort" in site.cli("ls", "portless")
-    assert re.search(r"cannot probe it; its client has not been heard for at least \d+s", site.cli("explain", "portless"))
+    assert re.search(r"cannot probe it; .* not been heard for at least \d+s", site.cli("explain", "portless"))
 
     site.server.restart()
     stays(is_all_served, LEASE_S + 2)

@@ -29,8 +29,8 @@ void hosts_count(struct registry *r, struct service *s, const struct instance_sp
 void hosts_fini(struct client_hosts *h);
 
 /* Updates blind_ms. The server is blind while it has several remote clients and hears none of them, and while silences
- * have been waiting for the store for over a second, as thousands may. Call it whenever a silent instance is reconciled,
- * which also happens just before its client's return is stored. */
+ * have been waiting for the store for over a second, as thousands may. Call it whenever a silent instance is
+ * reconciled, which also happens just before its client's return is stored. */
 void hosts_observe(struct client_hosts *h, uint64_t now_ms);
 
 /* Notes that a client has registered `d`, if its address and port differ from those of `old`, and the request has come
