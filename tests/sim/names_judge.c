@@ -13,7 +13,7 @@
 #define PATIENCE_MS   (30 * SECOND + MARGIN_MS) /* How long a failing instance stays if it is needed. */
 #define DOWN_MS       (40 * SECOND)
 #define PAGE_MS       (SILENT_MS + PATIENCE_MS)
-#define REUSE_MS      (10 * SECOND) /* A stranger that comes sooner looks like the host that it replaces. */
+#define REUSE_MS      12500 /* A stranger that comes sooner looks like the host that it replaces. */
 #define STRANGER_MS   (15 * SECOND)
 #define RETURN_MS     (5 * SECOND) /* How long an instance may be missing after it has become able to show a success. */
 #define HUNG_PROBE_MS (10 * SECOND) /* A probe that has met a hang runs into its timeout, even if the hang ends. */

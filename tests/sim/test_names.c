@@ -103,9 +103,21 @@ static void reuse_the_address_of_db(struct trial *t, unsigned other_hosts, uint3
 static void a_stranger_does_not_inherit_a_name(struct trial *t)
 {
     reuse_the_address_of_db(t, HOSTS(2, 4), 15 * SECOND);
-    reuse_the_address_of_db(t, HOSTS(2, 4), 11 * SECOND);
+    reuse_the_address_of_db(t, HOSTS(2, 4), 13 * SECOND);
     reuse_the_address_of_db(t, NO_HOST,
                             15 * SECOND); /* The silence of a single client says nothing about the server. */
+}
+
+static void a_short_cut_is_no_reuse(struct trial *t)
+{
+    add(t, HOST(1), primary);
+    add(t, HOSTS(2, 4), web);
+    settle(t);
+    begin(t, PORT_BLOCKED, HOST(1));
+    begin(t, HOST_CUT, HOST(1));
+    expect_until(t, 8500, "db", HOST(1));
+    end(t, HOST_CUT, HOST(1));
+    expect_until(t, LONG_MS, "db", HOST(1));
 }
 
 /* ── the servers or the way to them fail ── */
@@ -356,6 +368,7 @@ static const struct outcome {
     {NAMED(a_service_on_most_hosts_pages_as_fast), EVERYWHERE},
     {NAMED(services_page_when_all_hosts_die), EVERYWHERE},
     {NAMED(a_stranger_does_not_inherit_a_name), EVERYWHERE},
+    {NAMED(a_short_cut_is_no_reuse), EVERYWHERE},
     {NAMED(names_survive_a_downtime_and_a_block), EVERYWHERE},
     {NAMED(names_survive_a_long_downtime), EVERYWHERE},
     {NAMED(blocked_hosts_survive_a_rolling_restart), EVERYWHERE},

@@ -248,6 +248,7 @@ void silent_clients_add_evidence(const struct silent_clients *s, const struct in
         ev->is_silent = false;
     if (!ev->is_silent)
         return;
+    ev->silent_ms = (uint32_t)MIN(silence_ms(s, c), UINT32_MAX);
     if (s->blind_ms != 0)
         ev->sighted_ms = (uint32_t)MIN(ev->sighted_ms, s->until_ms - s->blind_ms);
     if (i->is_silent && instance_n_checks(i) > 0) /* This node runs the probe that the owner has stored. */

@@ -156,6 +156,7 @@ void liveness_begin(struct membership *m, struct replica_progress replica)
     if (replica.is_ready)
         copies_update_feature_level(m);
     m->node_list.lacks_etcd = replica.lacks_etcd;
+    m->node_list.is_isolated = replica.lacks_etcd && heartbeat_is_isolated(m);
     m->node_list.relay = NULL;
     if (replica.relay != NULL)
         m->node_list.relay = &replica.relay->owner;

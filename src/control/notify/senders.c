@@ -79,16 +79,19 @@ bool senders_has_notifier(const struct senders *s, const char *id)
     return false;
 }
 
-/* Returns true if `other` comes before this node, which does not lead. Without a session, this node comes last. During
- * an etcd outage, the last leader stays first, as the other nodes assume. */
+/* Returns true if `other` comes before this node, which does not lead. During an etcd outage, the last leader stays
+ * first, as the other nodes assume. A node comes last without a session, and if it is isolated, because it may then
+ * take working services for dead. */
 static bool precedes_self(const struct node_list *nodes, const struct owner *other)
 {
     struct node_report own, report;
     (void)nodes->report(nodes, nodes->self, &own);
     (void)nodes->report(nodes, other, &report);
-    if (own.is_leader || report.address == NULL)
+    if (report.address == NULL) /* It has no session. */
         return false;
-    return report.is_leader || own.address == NULL || strcmp(other->name, nodes->self->name) < 0;
+    if (own.address == NULL || nodes->is_isolated)
+        return true;
+    return !own.is_leader && (report.is_leader || strcmp(other->name, nodes->self->name) < 0);
 }
 
 uint64_t senders_choose(struct senders *s, bool is_leader, uint64_t sending, uint64_t now_ms)

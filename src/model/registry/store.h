@@ -85,6 +85,7 @@ struct node_list {
     uint64_t revision;         /* The revision at which that last happened. */
     bool is_one_host;          /* This node's address is 127.0.0.1 or ::1, so all nodes share its loopback interface. */
     bool lacks_etcd;           /* This node has lost etcd. */
+    bool is_isolated;          /* It has also lost its peers. */
     const struct owner *relay; /* The peer through which it still receives changes, or NULL. */
     uint32_t feature_level;    /* The lowest of all nodes. Until the initial load, a snapshot's or 1.0's. */
 };

@@ -89,7 +89,8 @@ def test_a_blocked_port_removes_no_working_instance(site):
     site.agent(B, {"name": "web", "port": 80})
     site.keep(C, "web", C, 80, "--check", "tcp://")
     site.keep(C, "portless", C, 0)
-    site.keep(C, "chosen", C, 80, "--ttl", f"{LEASE_S}s")
+    site.listen(C, 81)  # On port 80, it would claim the address of the silent instance of web.
+    site.keep(C, "chosen", C, 81, "--ttl", f"{LEASE_S}s")
 
     def is_all_served():
         return site.serves(web=[A, B, C], portless=[C]) and site.resolves("primary.web") == [A]

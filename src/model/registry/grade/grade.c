@@ -4,7 +4,8 @@
 
 #include "base/minmax.h"
 
-#define REUSE_MS 10000 /* An address that has been silent for this long may pass to another machine. */
+#define SIGHTED_MS 10000 /* A vacancy counts only if the server has not been blind for this long. */
+#define RETURN_MS  10000 /* The time for a client to return after its vacant address has replied. */
 
 const struct finding_rule finding_rules[N_FINDINGS] = {
     [FINDING_NONE] = {"none", GRADE_UP, false, ""},
@@ -65,8 +66,8 @@ static enum finding judge_silence(const struct evidence *ev)
     if (ev->is_claimed || ev->previous == FINDING_GONE)
         return FINDING_GONE;
     if (ev->previous == FINDING_VACANT) /* What replies may be a stranger, unless the client returns too. */
-        return ev->replying_ms < REUSE_MS ? FINDING_VACANT : FINDING_GONE;
-    if (ev->is_unanswered && ev->sighted_ms >= REUSE_MS)
+        return ev->replying_ms < RETURN_MS ? FINDING_VACANT : FINDING_GONE;
+    if (ev->is_unanswered && ev->silent_ms >= GRADE_VACANCY_MS && ev->sighted_ms >= SIGHTED_MS)
         return FINDING_VACANT;
     if (ev->is_unanswered || ev->probed.sign == SIGN_NO_REPLY || ev->port.sign == SIGN_NO_REPLY)
         return FINDING_NO_REPLY;

@@ -10,6 +10,9 @@
  * last success. */
 #define GRADE_PATIENCE_MS 27000
 
+/* An address that has been silent for 10 s may pass to another machine. The last renewal can precede that by 2.5 s. */
+#define GRADE_VACANCY_MS 12500
+
 enum grade { GRADE_UP, GRADE_DOUBTFUL, GRADE_LAST_RESORT, GRADE_DOWN };
 const char *grade_name(enum grade grade); /* Returns "up", "doubtful", "last_resort" or "down". */
 
@@ -63,6 +66,7 @@ struct evidence {
     struct observation reported; /* Those that the agent runs. */
     uint32_t sighted_ms;         /* Since the server last had reason to doubt its own network; UINT32_MAX for never. */
     bool is_silent;              /* Its client has stopped renewing. The remaining members matter only then. */
+    uint32_t silent_ms;          /* Since its last renewal. */
     struct observation port;     /* The probe that the server adds if it runs no check. */
     bool is_unanswered;          /* The address has been probed, and has never replied during the silence. */
     uint32_t replying_ms;        /* Since its first reply during the silence, or 0. */

@@ -127,6 +127,8 @@ uint64_t evidence_due_ms(const struct instance *i, uint64_t now_ms)
         if (c->status == CHECK_CRITICAL && c->fall > 0 && end_ms > now_ms)
             due_ms = MIN(due_ms, end_ms);
     }
+    if (i->is_silent && i->checks != NULL && i->checks->renewed_ms + GRADE_VACANCY_MS > now_ms)
+        due_ms = MIN(due_ms, i->checks->renewed_ms + GRADE_VACANCY_MS);
     uint64_t limit_ms = silence_limit_ms(i);
     return limit_ms > now_ms ? MIN(due_ms, limit_ms) : due_ms;
 }

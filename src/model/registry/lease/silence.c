@@ -138,6 +138,7 @@ void silence_add_evidence(const struct instance *i, uint64_t now_ms, struct evid
     ev->is_silent = i->checks != NULL && is_silent(i, now_ms);
     if (!ev->is_silent)
         return;
+    ev->silent_ms = (uint32_t)MIN(now_ms - i->checks->renewed_ms, UINT32_MAX);
     ev->is_unanswered = is_unanswered(i);
     if (i->checks->replied_ms != 0)
         ev->replying_ms = (uint32_t)MIN(now_ms - i->checks->replied_ms, UINT32_MAX);

@@ -113,6 +113,7 @@ def test_etcd_outage_reaches_every_notifier(cluster):
 def test_last_leader_pages_for_a_service_during_an_etcd_outage(cluster):
     c = cluster(nodes=0, options={**SHORT, "etcd.stale_after": "5s"})
     leader, other = c.add_leader("b", config=notifier("ops")), c.add("a", config=notifier("ops"))
+    wait_until(lambda: c.etcd.keys("/rollcall/state/all/alerting/a"))
     with socket.create_server(("127.0.0.1", 0)) as backend:
         leader.call("REGISTER", "web", *backend.getsockname(), "CHECK", "tcp:// interval=200ms timeout=1s")
         wait_until(lambda: leader.query_records(leader.name("web")))
@@ -120,6 +121,8 @@ def test_last_leader_pages_for_a_service_during_an_etcd_outage(cluster):
         wait_until(lambda: sent(leader, "ops", "/etcd"))  # Its session has run out by now.
     wait_until(lambda: "service_down web/" in sent(leader, "ops"))
     assert sent(other, "ops", "web") == []
+    other.kill()
+    wait_until(lambda: senders(c) == [], what="a node that may be cut off stops paging for services")
 
 
 def test_a_restart_of_a_node_sends_nothing(cluster):

@@ -51,6 +51,7 @@ static void for_all_evidence(void (*test)(struct evidence ev))
         ev.is_claimed = take(&digits, 2);
         unsigned reply = take(&digits, 3);
         ev.is_unanswered = reply == 0;
+        ev.silent_ms = GRADE_VACANCY_MS;
         ev.replying_ms = reply == 0 ? 0 : SHORT_MS + reply - 1;
         if (digits != 0)
             return;
