@@ -172,7 +172,7 @@ def test_registrations_and_state_changes_are_logged(server):
     assert " reason=DRAIN grade=down token=" in line  # not the check output
     s.call("DRAIN", "web", "one", "OFF")
     line, = s.wait_log("event=state service=web id=one old=draining new=passing")
-    assert ' reason="DRAIN OFF" token=' in line
+    assert ' reason="DRAIN OFF" grade=up token=' in line
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "one", "TTL", "1s", "CHECK", "ttl 2h")
     s.wait_log("event=expired service=web id=one state=passing")
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "one", "TTL", "1h", "CHECK", "ttl 2h")
