@@ -10,8 +10,7 @@
 #include "control/core/core.h"
 #include "model/registry/lease/overdue.h"
 
-#define CLOSED_PROBES 2  /* A port that has been open counts as closed after this many failures in a row. */
-#define PROBE_PERCENT 60 /* Of RENEW_TIMEOUT. After that time without a renewal, a client is not heard. */
+#define CLOSED_PROBES 2 /* A port that has been open counts as closed after this many failures in a row. */
 
 /* What is known of the client of one instance. Instances with the same key share it. */
 struct client_record {

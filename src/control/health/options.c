@@ -24,10 +24,10 @@ static const struct option options[] = {
              "Link-local, multicast and cloud metadata addresses always need an entry within their own range, such as "
              "169.254.7.0/24."},
     {"health", "flap_changes", &option_count, AT(flap_changes), .value = "0", .max = 100, .sharing = OPTION_SHARED,
-     .help = "Threshold for flap suppression. Each time that checks remove or return an instance increments a counter, "
-             "which "
-             "decays by flap_changes per flap_window. If the counter exceeds the threshold, the instance enters the "
-             "state held and is excluded from DNS responses, initially for flap_hold. 0 disables flap suppression."},
+     .help =
+         "Threshold for flap suppression. Each time that checks remove or return an instance increments a counter, "
+         "which decays by flap_changes per flap_window. If the counter exceeds the threshold, the instance enters the "
+         "state held and is excluded from DNS responses, initially for flap_hold. 0 disables flap suppression."},
     {"health", "flap_window", &option_duration, AT(flap_window_ms), .value = "5m", .min = 10 * SECOND, .max = DAY,
      .sharing = OPTION_SHARED,
      .help =

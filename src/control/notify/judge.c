@@ -258,9 +258,11 @@ static enum tag_state judge_tag(const struct service *s, const char *tag)
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
         bool has_tag = spec_has_check_tag(i->spec, tag);
         bool is_drained = kind_of_state[i->state] == ALERT_REMOVED;
+        bool is_protected = i->is_failed && s->is_protected;
+        bool may_be_served = instance_grade(i) != GRADE_DOWN || is_protected;
         if (has_tag && instance_is_healthy(i))
             return TAG_WORKING;
-        if (has_tag && (instance_grade(i) != GRADE_DOWN || (i->is_failed && s->is_protected)))
+        if (has_tag && may_be_served)
             best = TAG_FAILING;
         else if (best == TAG_UNUSED && !is_drained && has_tag_check(i, tag))
             best = TAG_MISSING;

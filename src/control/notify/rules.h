@@ -7,7 +7,7 @@
 #include <stdint.h>
 
 struct service_facts {
-    uint32_t n_served;  /* Without those that are served although they are critical, except in protection mode. */
+    uint32_t n_served;  /* Without those that are served although they have failed. */
     uint32_t n_looping; /* instances in a crash loop, which may be served for the moment; 0 unless `was_down` */
     /* An instance has failed after its start allowance, or was lost by failure since the service was last up, or the
      * service has a shortage. */

@@ -32,7 +32,8 @@ static void write_entry(struct http_call *call, struct json *j, struct instance 
         consul_write_node_check(j, consul_node_name(call->server, i), is_owner_down && i->state == STATE_CRITICAL);
     }
     struct consul_check check;
-    for (uint16_t k = 0; consul_check_at(i, consul_served_status(call, i), k, &check); k++)
+    const enum check_status overall = consul_served_status(call, i);
+    for (uint16_t k = 0; consul_check_at(i, overall, k, &check); k++)
         consul_write_check(j, NULL, call, i, &check, http_index(call->server, i->revision));
     json_close(j, ']');
     json_close(j, '}');
@@ -60,7 +61,8 @@ static bool matches_state(const char *state, enum check_status status)
 static void write_checks(struct http_call *call, struct json *j, struct instance *i, const char *state)
 {
     struct consul_check check;
-    for (uint16_t k = 0; consul_check_at(i, consul_served_status(call, i), k, &check); k++) {
+    const enum check_status overall = consul_served_status(call, i);
+    for (uint16_t k = 0; consul_check_at(i, overall, k, &check); k++) {
         if (!matches_state(state, check.status))
             continue;
         struct http_mark mark = http_filter_mark(j);

@@ -4,6 +4,10 @@
 
 #include "model/registry/entry.h"
 
+/* A client's instances are probed after this part of the time to their first deadline. That allows for two missed
+ * renewals, and leaves time for a probe. */
+#define PROBE_PERCENT 60
+
 /* Returns the spec's RENEW_TIMEOUT, the time without a renewal after which its client is silent. Returns 0 if it is not
  * set or the instance is permanent. */
 uint32_t renew_timeout_ms(const struct instance_spec *d);

@@ -12,7 +12,6 @@
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"
 
-#define PROBE_PERCENT  60    /* Of the time to the first deadline: two missed renewals, and time for a probe. */
 #define SILENT_PERCENT 90    /* Of the lease, which leaves time to grade the instance before that ends. */
 #define EXTENSION_MS   10000 /* A revoked token is noticed within this time. */
 
