@@ -258,8 +258,7 @@ static enum tag_state judge_tag(const struct service *s, const char *tag)
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
         bool has_tag = spec_has_check_tag(i->spec, tag);
         bool is_drained = kind_of_state[i->state] == ALERT_REMOVED;
-        bool is_protected = i->is_failed && s->is_protected;
-        bool may_be_served = instance_grade(i) != GRADE_DOWN || is_protected;
+        bool may_be_served = instance_grade(i) != GRADE_DOWN || instance_is_protected(i);
         if (has_tag && instance_is_healthy(i))
             return TAG_WORKING;
         if (has_tag && may_be_served)
@@ -353,7 +352,7 @@ static struct service_facts gather_facts(const struct alert_table *table, const 
     const struct service *s = o->service;
     const struct alert_group *group = alerts_find_group(table, o->name);
     struct service_facts f = {
-        .n_served = s->n_healthy,
+        .n_healthy = s->n_healthy,
         .has_failure = s->n_failed > 0, /* The table may have no room for their alerts. */
         .has_candidate = s->n_registered > s->by_state[STATE_DRAINING] + s->by_state[STATE_MAINTENANCE],
         .was_down = was_down,
@@ -381,11 +380,11 @@ static enum alert_kind reach_verdict(struct alert_tracker *tracker, const struct
     struct service_facts facts = gather_facts(&tracker->alerts, o, was_down);
     facts.has_abandoned_start |= pending != NULL;
     if (alert != NULL) {
-        bool is_lasting = was_down && facts.n_served == 0 && !o->is_verdict_overdue;
+        bool is_lasting = was_down && facts.n_healthy == 0 && !o->is_verdict_overdue;
         alert->has_removed_instance = is_lasting && (alert->has_removed_instance || o->is_removed_by_check);
         facts.has_failure |= alert->has_removed_instance;
     }
-    bool serves_only_critical = facts.n_served == 0 && service_served_count(o->service) > 0;
+    bool serves_only_critical = facts.n_healthy == 0 && service_served_count(o->service) > 0;
     if (awaits_outage(tracker, o, "", serves_only_critical && !was_down))
         return ALERT_SERVICE_UP;
     enum service_verdict verdict = service_verdict(facts);
@@ -395,7 +394,7 @@ static enum alert_kind reach_verdict(struct alert_tracker *tracker, const struct
         return ALERT_SERVICE_DOWN;
     if (verdict == VERDICT_DOWN)
         return ALERT_SERVICE_DOWN;
-    return facts.n_served > 0 ? ALERT_SERVICE_UP : ALERT_REMOVED;
+    return facts.n_healthy > 0 ? ALERT_SERVICE_UP : ALERT_REMOVED;
 }
 
 void judge_service(struct alert_tracker *tracker, const struct occasion *o)

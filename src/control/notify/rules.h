@@ -7,7 +7,7 @@
 #include <stdint.h>
 
 struct service_facts {
-    uint32_t n_served;  /* Without those that are served although they have failed. */
+    uint32_t n_healthy;
     uint32_t n_looping; /* instances in a crash loop, which may be served for the moment; 0 unless `was_down` */
     /* An instance has failed after its start allowance, or was lost by failure since the service was last up, or the
      * service has a shortage. */
@@ -27,9 +27,9 @@ enum service_verdict {
 
 static inline enum service_verdict service_verdict(struct service_facts f)
 {
-    if (f.n_served > f.n_looping)
+    if (f.n_healthy > f.n_looping)
         return VERDICT_UP;
-    if (f.n_served > 0) /* Only an instance that stays healthy ends an outage. */
+    if (f.n_healthy > 0) /* Only an instance that stays healthy ends an outage. */
         return f.is_overdue ? VERDICT_UP : VERDICT_PENDING;
     if (f.has_failure || (f.has_candidate && f.was_down))
         return VERDICT_DOWN;

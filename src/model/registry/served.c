@@ -54,7 +54,7 @@ static enum served_reason reason_for_serving(const struct instance *i, struct se
         return REASON_HIDDEN;
     if (name.is_outranked)
         return REASON_STANDBY;
-    if (i->is_failed && i->service->is_protected)
+    if (instance_is_protected(i))
         return REASON_PROTECTED;
     if (instance_grade(i) == GRADE_UP)
         return instance_own_reason(i);
@@ -64,8 +64,9 @@ static enum served_reason reason_for_serving(const struct instance *i, struct se
 enum served_reason instance_reason(const struct instance *i, struct served_name name)
 {
     enum grade grade = instance_grade(i);
-    bool is_protected = i->service->is_protected && (i->is_failed || grade != GRADE_DOWN);
-    if (grade == GRADE_UP || is_protected || name_has(name.choice, grade, instance_priority(i)))
+    if (i->service->is_protected) /* That mode suspends the choice. */
+        name.choice = (struct name_choice){.worst = GRADE_LAST_RESORT};
+    if (grade == GRADE_UP || instance_is_protected(i) || name_has(name.choice, grade, instance_priority(i)))
         return reason_for_serving(i, name);
     enum served_reason own = instance_is_healthy(i) ? REASON_SILENT : instance_own_reason(i);
     if (name.is_hidden || i->is_unresolved)

@@ -61,6 +61,12 @@ static inline bool instance_is_healthy(const struct instance *i)
     return instance_state_is_healthy(i->state) && !i->is_unresolved;
 }
 
+/* Returns whether the instance has failed, but protection mode serves it. */
+static inline bool instance_is_protected(const struct instance *i)
+{
+    return i->is_failed && i->service->is_protected;
+}
+
 /* Returns whether the service's name has chosen the instance. Protection mode plays no part. */
 static inline bool instance_is_chosen(const struct instance *i)
 {

@@ -24,7 +24,8 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
     int worst = find_worst(checks);
     out[0] = '\0';
     bool is_probed = checks != NULL && checks->owner != NULL && spec_is_checked_by_server(checks->owner, NULL);
-    if (checks != NULL && checks->is_overdue && checks->renew_timeout_ms != 0 && !is_probed) {
+    bool has_timed_out = checks != NULL && checks->is_overdue && checks->renew_timeout_ms != 0;
+    if (has_timed_out && !is_probed) {
         snprintf(out, CHECKS_REASON_MAX, "no renewal for %us", checks->renew_timeout_ms / 1000);
         return out;
     }
