@@ -178,6 +178,35 @@ static void blocked_hosts_survive_rejected_probes(struct trial *t)
     expect_until(t, LONG_MS, "web", FOUR_HOSTS);
 }
 
+/* The server checks hosts 1 and 2, and agents check the others. */
+static void block_hosts_with_both_kinds_of_check(struct trial *t)
+{
+    add(t, HOSTS(1, 2), (struct backend_options){.service = "web", .has_no_agent = true});
+    add(t, HOSTS(3, 4), web);
+    settle(t);
+    begin(t, PORT_BLOCKED, FOUR_HOSTS);
+    expect_some_until(t, SILENT_MS + REGROUP_MS, "web");
+    expect_until(t, LONG_MS, "web", FOUR_HOSTS);
+}
+
+static void a_block_keeps_both_kinds_of_check(struct trial *t)
+{
+    block_hosts_with_both_kinds_of_check(t);
+    end(t, PORT_BLOCKED, FOUR_HOSTS);
+    expect_some_until(t, REGROUP_MS, "web");
+    expect_until(t, DOWN_MS, "web", FOUR_HOSTS);
+}
+
+static void failures_leave_during_such_a_block(struct trial *t)
+{
+    block_hosts_with_both_kinds_of_check(t);
+    begin(t, BACKEND_FAILS, HOST(1));
+    expect_within(t, REGROUP_MS, "web", HOSTS(2, 4));
+    begin(t, HOST_DIES, HOST(3));
+    expect_within(t, LEAVE_MS, "web", HOST(2) | HOST(4));
+    expect_until(t, LONG_MS, "web", HOST(2) | HOST(4));
+}
+
 static void cut_blocked_hosts_for_20_s(struct trial *t)
 {
     start_four_web_hosts(t);
@@ -373,6 +402,8 @@ static const struct outcome {
     {NAMED(names_survive_a_long_downtime), EVERYWHERE},
     {NAMED(blocked_hosts_survive_a_rolling_restart), EVERYWHERE},
     {NAMED(blocked_hosts_survive_rejected_probes), EVERYWHERE},
+    {NAMED(a_block_keeps_both_kinds_of_check), AT_AGENT},
+    {NAMED(failures_leave_during_such_a_block), AT_AGENT},
     {NAMED(a_name_survives_a_cut_during_a_block), EVERYWHERE},
     {NAMED(a_name_is_complete_after_that_cut), EVERYWHERE},
     {NAMED(failing_newcomers_are_not_served), EVERYWHERE},

@@ -335,7 +335,7 @@ struct world_client *world_client_new(struct world *w, struct backend *b, bool i
         c->probes[k].client = c;
         vtimer_init(&c->probes[k].timer, world_time(w), NULL, on_probe_done);
     }
-    if (layout_has_agent(w->layout) && !b->options.is_unchecked)
+    if (layout_has_agent(w->layout) && !b->options.is_unchecked && !b->options.has_no_agent)
         start_agent(c, is_reboot);
     CSTR_COPY(c->lease.id, c->spec->id);
     c->due_ms = now_ms(c) + (is_reboot ? 0 : rng_below(world_rng(w), RENEW_MS)); /* Clients do not renew in step. */

@@ -45,7 +45,7 @@ struct verdict {
 static inline struct verdict verdict_of(enum instance_state state, enum finding finding)
 {
     if (instance_state_is_healthy(state))
-        return (struct verdict){state, finding == FINDING_SILENT ? FINDING_SILENT : FINDING_NONE};
+        return (struct verdict){state, finding < FINDING_FAILING ? finding : FINDING_NONE};
     if (state == STATE_CRITICAL && finding >= FINDING_FAILING && finding < N_FINDINGS)
         return (struct verdict){state, finding};
     return (struct verdict){state, FINDING_FAILED};
@@ -60,6 +60,12 @@ static inline struct verdict plain_verdict(enum instance_state state)
 static inline bool verdict_equal(struct verdict a, struct verdict b)
 {
     return a.state == b.state && a.finding == b.finding;
+}
+
+/* Returns whether the finding means that the client is silent and the port is open. */
+static inline bool finding_rests_on_port(enum finding finding)
+{
+    return finding == FINDING_UNHEARD || finding == FINDING_SILENT;
 }
 
 /* Returns whether the finding says more than the state does, so that it has to be stored. */

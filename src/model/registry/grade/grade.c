@@ -9,6 +9,7 @@
 
 const struct finding_rule finding_rules[N_FINDINGS] = {
     [FINDING_NONE] = {"none", GRADE_UP, false, ""},
+    [FINDING_UNHEARD] = {"unheard", GRADE_UP, true, "the server hears no client at all, but its port is open"},
     [FINDING_SILENT] = {"silent", GRADE_DOUBTFUL, true, "its client is silent, so only its port can speak for it"},
     [FINDING_FAILING] = {"failing", GRADE_DOUBTFUL, false, "a check is failing"},
     [FINDING_UNPROBED] = {"unprobed", GRADE_LAST_RESORT, true, "its client is silent, and the server cannot probe it"},
@@ -75,6 +76,8 @@ static enum finding judge_silence(const struct evidence *ev)
         return FINDING_LAST_REPORT;
     if (ev->probed.sign != SIGN_ABSENT)
         return FINDING_NONE;
+    if (ev->port.sign == SIGN_SUCCESS && ev->sighted_ms == 0) /* Everyone's silence is no mark against this one. */
+        return FINDING_UNHEARD;
     return ev->port.sign == SIGN_ABSENT ? FINDING_UNPROBED : FINDING_SILENT;
 }
 

@@ -19,6 +19,7 @@ const char *grade_name(enum grade grade); /* Returns "up", "doubtful", "last_res
 /* The reason for a grade, from the best to the worst. PEER_STATE carries these numbers, and the stores the names. */
 enum finding {
     FINDING_NONE,
+    FINDING_UNHEARD,
     FINDING_SILENT,
     FINDING_FAILING, /* From here on, the instance is critical. */
     FINDING_UNPROBED,

@@ -25,7 +25,8 @@ static struct observation observe(const struct check_spec *spec, const struct ch
     else if (spec->type != CHECK_TTL && probe_is_unanswered(spec, c->kind, c->timeout))
         o.sign = SIGN_NO_REPLY;
     bool has_never_passed = c->is_assumed && spec->initial != CHECK_NONE;
-    if (c->is_external || has_never_passed || (c->fall > 0 && !check_is_adaptive(c, spec)))
+    bool has_reached_fixed_threshold = c->fall > 0 && !check_is_adaptive(c, spec);
+    if (c->is_external || has_never_passed || has_reached_fixed_threshold)
         o.failing_ms = FAILING_FINAL;
     else if (c->fall > 0) /* Otherwise it is recovering, or was restored from a verdict. */
         o.failing_ms = (uint32_t)MIN(now_ms - c->failing_since_ms, FAILING_FINAL - 1);
@@ -92,7 +93,7 @@ static struct evidence infer_evidence(const struct instance *i, uint64_t now_ms)
         ev.probed = (struct observation){SIGN_ERROR, FAILING_FINAL};
     ev.has_warning = v.state == STATE_WARNING;
     ev.is_silent = verdict_implies_overdue(i, v);
-    if (v.finding == FINDING_SILENT)
+    if (finding_rests_on_port(v.finding))
         ev.port.sign = SIGN_PENDING;
     return ev;
 }

@@ -62,7 +62,7 @@ void overdue_restore(struct entry *e, struct verdict v, uint64_t now_ms)
     if (e->pub.checks == NULL || !verdict_implies_overdue(&e->pub, v))
         return;
     set_overdue(e->pub.checks);
-    if (v.finding == FINDING_SILENT)
+    if (finding_rests_on_port(v.finding))
         silence_note_reply(&e->pub, now_ms);
 }
 

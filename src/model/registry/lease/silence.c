@@ -96,7 +96,8 @@ int silence_end(const struct entry *e, struct instance_spec **out)
 
 uint64_t silence_limit_ms(const struct instance *i)
 {
-    if (!i->is_silent || i->owner != NULL || i->checks == NULL || !spec_has_keeper(i->spec))
+    bool is_own_and_kept = i->owner == NULL && spec_has_keeper(i->spec);
+    if (!is_own_and_kept || !i->is_silent || i->checks == NULL)
         return UINT64_MAX;
     uint64_t since_ms = MAX(i->checks->renewed_ms, const_service_entry_of(i->service)->registry->resumed_ms);
     return since_ms + (uint64_t)i->spec->lease_ms * SILENT_PERCENT / 100;
@@ -158,10 +159,10 @@ static bool is_supported(const struct instance *i, bool is_blind, uint64_t now_m
     enum grade grade = instance_grade(i);
     if (!is_silent(i, now_ms))
         return false;
+    if (is_blind && grade != GRADE_DOWN && finding_rules[i->finding].is_from_silence)
+        return true;       /* Its names may need it in a moment, when the others count as silent too. */
     if (grade == GRADE_UP) /* Without a check, it only waits for its new grade to be stored. */
         return spec_is_checked_by_server(i->spec, i->service->policy.check);
-    if (is_blind && grade != GRADE_DOWN && finding_rules[i->finding].is_from_silence)
-        return true; /* Its names may need it in a moment, when the others count as silent too. */
     return grade == GRADE_DOUBTFUL && instance_would_be_named(i, grade);
 }
 
@@ -177,8 +178,10 @@ void silence_review(const struct registry *r, struct entry *e, uint64_t now_ms)
 {
     struct instance *i = &e->pub;
     struct instance_checks *c = i->checks;
+    if (i->owner != NULL || i->state == STATE_LOST)
+        return;
     bool is_unstored = !i->is_silent && is_silent_in_overlay(r, i);
-    if ((!i->is_silent && !is_unstored) || i->owner != NULL || i->state == STATE_LOST)
+    if (!i->is_silent && !is_unstored)
         return;
     c->renewed_ms = silence_renewed_ms(e);
     c->blind_ms = MAX(c->blind_ms, r->hosts.blind_ms);
@@ -191,7 +194,8 @@ void silence_extend_lease(struct entry *e, uint64_t now_ms, struct effects *out)
 {
     struct instance *i = &e->pub;
     uint64_t old_ms = i->deadline_ms;
-    if (old_ms > now_ms || i->state == STATE_LOST || i->checks == NULL || i->checks->supported_ms == 0)
+    bool is_expiring = old_ms <= now_ms && i->state != STATE_LOST;
+    if (!is_expiring || i->checks == NULL || i->checks->supported_ms == 0)
         return;
     uint64_t end_ms = i->checks->supported_ms + i->spec->lease_ms;
     if (end_ms <= now_ms || registrant_is_revoked(i))

@@ -95,7 +95,8 @@ FOR_ALL_EVIDENCE(lowest_row_of_the_table_counts)
     bool is_blind = ev.sighted_ms < LONG_MS;
 
     enum grade expected = GRADE_UP;
-    if (fails(ev.probed) || fails(reported) || (ev.is_silent && ev.probed.sign == SIGN_ABSENT))
+    bool is_singled_out = ev.is_silent && ev.probed.sign == SIGN_ABSENT && ev.sighted_ms > 0;
+    if (fails(ev.probed) || fails(reported) || is_singled_out)
         expected = GRADE_DOUBTFUL;
     if (probe == SIGN_REFUSED || reported.sign == SIGN_REFUSED)
         expected = GRADE_LAST_RESORT;
