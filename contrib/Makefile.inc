@@ -26,24 +26,24 @@ EXTRA_DIST += \
 
 # The parts are joined in this order, so that the installed script needs no other file.
 cluster_parts = \
-	$(srcdir)/contrib/cluster/base.sh \
-	$(srcdir)/contrib/cluster/certificates.sh \
-	$(srcdir)/contrib/cluster/invitation.sh \
-	$(srcdir)/contrib/cluster/tokens.sh \
-	$(srcdir)/contrib/cluster/etcd.sh \
-	$(srcdir)/contrib/cluster/services.sh \
-	$(srcdir)/contrib/cluster/resolver.sh \
-	$(srcdir)/contrib/cluster/resolver_old.sh \
-	$(srcdir)/contrib/cluster/standalone.sh \
-	$(srcdir)/contrib/cluster/init.sh \
-	$(srcdir)/contrib/cluster/hosts.sh \
-	$(srcdir)/contrib/cluster/main.sh
+	$(srcdir)/src/cli/setup/base.sh \
+	$(srcdir)/src/cli/setup/certificates.sh \
+	$(srcdir)/src/cli/setup/invitation.sh \
+	$(srcdir)/src/cli/setup/tokens.sh \
+	$(srcdir)/src/cli/setup/etcd.sh \
+	$(srcdir)/src/cli/setup/services.sh \
+	$(srcdir)/src/cli/setup/resolver.sh \
+	$(srcdir)/src/cli/setup/resolver_old.sh \
+	$(srcdir)/src/cli/setup/standalone.sh \
+	$(srcdir)/src/cli/setup/init.sh \
+	$(srcdir)/src/cli/setup/hosts.sh \
+	$(srcdir)/src/cli/setup/main.sh
 resolver_parts = \
-	$(srcdir)/contrib/cluster/base.sh \
-	$(srcdir)/contrib/cluster/resolver.sh \
-	$(srcdir)/contrib/cluster/resolver_old.sh \
-	$(srcdir)/contrib/cluster/resolver_main.sh
-EXTRA_DIST += contrib/cluster
+	$(srcdir)/src/cli/setup/base.sh \
+	$(srcdir)/src/cli/setup/resolver.sh \
+	$(srcdir)/src/cli/setup/resolver_old.sh \
+	$(srcdir)/src/cli/setup/resolver_main.sh
+EXTRA_DIST += src/cli/setup
 bin_SCRIPTS = rollcall-cluster rollcall-resolver
 CLEANFILES += $(bin_SCRIPTS)
 fill_paths = sed -e 's|@sbindir[@]|$(sbindir)|g' -e 's|@sysconfdir[@]|$(sysconfdir)|g'

@@ -19,7 +19,7 @@ class LocalResolver:
     def __init__(self, directory, servers, upstream):
         def generate(function):
             script = f'. "$0/base.sh"; . "$0/resolver.sh"; servers=("$@"); plan_resolver \'{STATUS}\'; {function}'
-            command = ["bash", "-c", script, source_path("contrib/cluster"), *servers]
+            command = ["bash", "-c", script, source_path("src/cli/setup"), *servers]
             return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
 
         self.directory = pathlib.Path(directory)

@@ -1,7 +1,7 @@
 #!/bin/bash
 # rollcall-cluster(8) sets up a cluster, and rollcall-resolver(8) a host's resolver. See docs/design/setup.md.
 #
-# The build joins files of contrib/cluster into each script, from base.sh to its main part. This part has the paths, the
+# The build joins files of src/cli/setup into each script, from base.sh to its main part. This part has the paths, the
 # output, and the record of what this host is. Secrets travel only through files, pipes and shell builtins.
 # shellcheck disable=SC2034,SC2154 # The parts share variables.
 set -euo pipefail
