@@ -145,19 +145,6 @@ start_unit() {
 
 is_active() { systemctl --quiet is-active "$1"; }
 
-# read_setting SECTION KEY DEFAULT FILE...: prints the last value in those of the configuration files that exist.
-read_setting() {
-    local files=(/dev/null) file
-    for file in "${@:4}"; do
-        [ ! -e "$file" ] || files+=("$file")
-    done
-    awk -v section="[$1]" -v key="$2" -v value="$3" '
-        { sub(/(^|[ \t])[#;].*/, ""); gsub(/^[ \t]+|[ \t\r]+$/, "") }
-        /^\[/ { gsub(/[ \t]/, ""); current = $0 }
-        current == section && $0 ~ "^" key "[ \t]*=" { sub(/^[^=]*=[ \t]*/, ""); value = $0 }
-        END { print value }' "${files[@]}"
-}
-
 # ── names and addresses ──
 
 name_pattern='[a-z0-9]([a-z0-9-]{0,48}[a-z0-9])?'

@@ -32,7 +32,7 @@ resolver_domains=() # those that the servers serve, and then those that they for
 # Sets `servers` from the client's settings, or empties it if they name this host.
 load_servers_from_client() {
     local list each found=()
-    list=$(read_setting client server '' "$etc/client.conf" "$etc"/client.conf.d/*.conf)
+    list=$(ask_for_status | json_strings servers) || [ -n "$is_dry_run" ] || fail "cannot read the server's domains"
     list=${given_server:-${ROLLCALL_SERVER:-$list}}
     servers=()
     for each in ${list//,/ }; do

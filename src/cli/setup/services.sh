@@ -14,12 +14,17 @@ replace_request=/run/rollcall/replace # see ExecReload in rollcalld.service
 # ── the operator's settings ──
 
 # setting SECTION KEY [DEFAULT]: prints the value that rollcalld would use without this script's files.
+# `rollcalld --show-config` cannot tell, because the operator's files may be valid only together with those.
 setting() {
-    local files=() file
+    local files=(/dev/null) file
     for file in "$main_config" "$etc"/conf.d/*.conf; do
-        [ "$file" = "$node_config" ] || [ "$file" = "$pause_config" ] || files+=("$file")
+        [ ! -e "$file" ] || [ "$file" = "$node_config" ] || [ "$file" = "$pause_config" ] || files+=("$file")
     done
-    read_setting "$1" "$2" "${3:-}" "${files[@]}"
+    awk -v section="[$1]" -v key="$2" -v value="${3:-}" '
+        { sub(/(^|[ \t])[#;].*/, ""); gsub(/^[ \t]+|[ \t\r]+$/, "") }
+        /^\[/ { gsub(/[ \t]/, ""); current = $0 }
+        current == section && $0 ~ "^" key "[ \t]*=" { sub(/^[^=]*=[ \t]*/, ""); value = $0 }
+        END { print value }' "${files[@]}"
 }
 
 server_state_dir() { setting server state_dir /var/lib/rollcall; }
