@@ -486,7 +486,7 @@ revoke_host() { # NAME
     local leases service id
     leases=$(list_leases "$1")
     revoke_tokens_of "$1"
-    while read -r _ service id _; do
+    while read -r _ service id; do
         [ -z "$id" ] || as_admin deregister "$service" "$id" >/dev/null || :
     done <<<"$leases"
     mark_renewed "$1"

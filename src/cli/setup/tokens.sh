@@ -101,25 +101,24 @@ list_clients() {
 # Prints NAME ADDRESS SECONDS once for each name and address.
 list_heard_hosts() { list_clients | awk '!seen[$1, $2]++ { print $1, $2, $3 }' | sort -V; }
 
-# Prints TOKEN SERVICE ID KIND for each instance that a token of the host has registered under a lease, or that is gone
-# and still has an alert. KIND is `live` if its client is still renewing.
+# Prints TOKEN SERVICE ID for each instance or alert on standard input whose author is a token of the host.
+select_authored() { jq -r '"\(.author // "-" | sub(".*:"; "")) \(.service) \(.id)"' | select_tokens host "$1"; } # NAME
+
+# Lists the host's instances that have a lease, or that are gone and still have an alert.
 list_leases() { # NAME
-    local names services
-    names=$(as_admin ls --json | jq -r '.[].name')
-    mapfile -t services < <(grep . <<<"$names")
     {
-        as_admin alerts --json 2>/dev/null | jq '.[]' || : # A server of release 1.0 lacks the command.
-        list_instances as_admin "${services[@]}"
-    } | jq -r 'select(.lease_ms > 0 or (.gone and .id))
-        | (if .remaining_ms > 0 and .silent == null then "live" else "dead" end) as $kind
-        | "\(.author // "-" | sub(".*:"; "")) \(.service) \(.id) \($kind)"' | select_tokens host "$1"
+        as_admin alerts --json | jq '.[] | select(.gone and .id)' || : # A server of release 1.0 lacks the command.
+        as_admin export | jq '.services[] | select(.lease) | .service = .name'
+    } 2>/dev/null | select_authored "$1" || fail_to_list instances
 }
 
 confirm_loss_of_leases() { # NAME TOKENS
-    local leases
+    local services leases
     [ -n "$2" ] || return 0
-    leases=$(list_leases "$1" | awk -v tokens=" ${2//$'\n'/ } " '
-        $4 == "live" && index(tokens, " " $1 " ") { print "  " $2, $3 }')
+    services=$(list_leases "$1" | cut -d ' ' -f 2 | sort -u)
+    # shellcheck disable=SC2086 # Names contain no spaces.
+    leases=$(list_instances as_admin $services | jq 'select(.remaining_ms > 0 and .silent == null)' |
+        select_authored "$1" | awk -v tokens=" ${2//$'\n'/ } " 'index(tokens, " " $1 " ") { print "  " $2, $3 }')
     [ -z "$leases" ] || confirm "These instances will leave DNS until their host has joined with the new invitation:
 $leases"
 }
