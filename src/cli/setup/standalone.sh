@@ -156,15 +156,15 @@ copy_standalone() {
 
 # ── service files ──
 
-agent_has() { # SERVICE
-    as_admin ls --json "$1" | jq -e 'any(.source // "" | startswith("file "))' || fail "it is not registered"
-}
+# agent_has SERVICE: only this host's agent registers with its host token.
+agent_has() { list_instances as_admin "$1" | select_authored "$name" | grep . || fail "it is not registered"; }
 
 # Gives the agent's instance, which has another ID, the drain, the overrides and the reports of the copy.
 pass_on() { # SERVICE ID, with the instance's JSON as the third argument
     local heir options
-    heir=$(as_admin ls --json "$1" | jq -r --argjson copy "$3" 'map(select(.source // "" | startswith("file "))
-        | select(.address == $copy.address and .port == $copy.port))[0].id // empty')
+    heir=$(list_instances as_admin "$1" |
+        jq --argjson copy "$3" 'select(.address == $copy.address and .port == $copy.port)' |
+        select_authored "$name" | awk 'NR == 1 { print $3 }')
     if [ -z "$heir" ]; then
         say "warning: the agent has no instance of $1 at the address of $2; any drain or override of that has ended"
         return

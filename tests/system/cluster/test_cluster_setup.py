@@ -1,5 +1,6 @@
 """The commands of docs/clustering.md, with real servers, etcd members and agents."""
 
+import json
 import re
 
 import pytest
@@ -48,6 +49,20 @@ def valid_tokens(server):
 def act_as_node(thief, server, token):
     client = f"redis-cli --tls --insecure --cert node.pem --key node.pem -h {server.address} -p 5380"
     return thief.run(f"cd {thief.state}; {client} NODE 1 c {token}").stdout
+
+
+def test_init_hands_service_files_to_its_own_agent(boot):
+    [a] = boot("a")
+    definition = {"service": {"name": "db", "id": "one", "address": "10.0.0.9", "port": 80}}
+    a.path("/etc/rollcall/services.d/db.json").write_text(json.dumps(definition))
+    a.run("""systemctl start rollcalld
+        rollcall register db 10.0.0.9 80 --id elsewhere --ttl 0 --source 'file db.json on b'
+        rollcall drain db one
+        rollcall set db one --priority 9""")
+    create_servers(a)
+    other, heir = sorted(json.loads(a.run("rollcall ls db --json").stdout), key=lambda instance: instance["id"])
+    assert (heir["source"], heir["draining"], heir.get("override_priority")) == ("file db.json on a", True, 9)
+    assert (other["id"], other["draining"], other.get("override_priority")) == ("elsewhere", False, None)
 
 
 def test_hosts_join_and_leave(boot):
