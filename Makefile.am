@@ -1,7 +1,8 @@
 ACLOCAL_AMFLAGS = -I m4
 
 ARFLAGS = cr
-AM_CPPFLAGS = -iquote $(top_srcdir)/src -DROLLCALL_CONFIG='"$(sysconfdir)/rollcall/rollcalld.conf"'
+AM_CPPFLAGS = -iquote $(top_srcdir)/src -DROLLCALL_CONFIG='"$(sysconfdir)/rollcall/rollcalld.conf"' \
+	-DROLLCALL_CONFIG_DIR='"$(sysconfdir)/rollcall"'
 AM_CFLAGS = -std=gnu11 $(RC_WARN) $(RC_HARDEN_CFLAGS) $(RC_SANITIZE) -fno-strict-aliasing -pthread \
 	$(LDNS_CFLAGS) $(INIH_CFLAGS) $(CURL_CFLAGS) $(JANSSON_CFLAGS) \
 	$(SQLITE_CFLAGS) $(NGHTTP2_CFLAGS) $(OPENSSL_CFLAGS) $(PROTOBUF_C_CFLAGS) $(CARES_CFLAGS) $(MICROHTTPD_CFLAGS) $(GNUTLS_CFLAGS) \
@@ -57,6 +58,7 @@ include src/api/render/Makefile.inc
 include src/api/resp/Makefile.inc
 include src/api/http/Makefile.inc
 include src/daemon/Makefile.inc
+include src/relay/Makefile.inc
 endif
 if WITH_ETCD
 include src/cluster/Makefile.inc

@@ -12,10 +12,7 @@ EXTRA_DIST += \
 	contrib/packages.sh \
 	contrib/release \
 	contrib/stage.sh \
-	contrib/systemd/rollcall-agent.service.in \
-	contrib/systemd/rollcall-resolver.service.in \
-	contrib/systemd/rollcall-virtual.service.in \
-	contrib/systemd/rollcalld.service.in \
+	$(client_units:=.in) $(agent_units:=.in) $(server_units:=.in) \
 	contrib/systemd/rollcall.sysusers \
 	contrib/test \
 	contrib/try \
@@ -32,6 +29,7 @@ cluster_parts = \
 	$(srcdir)/src/cli/setup/tokens.sh \
 	$(srcdir)/src/cli/setup/etcd.sh \
 	$(srcdir)/src/cli/setup/services.sh \
+	$(srcdir)/src/cli/setup/local_resolver.sh \
 	$(srcdir)/src/cli/setup/resolver.sh \
 	$(srcdir)/src/cli/setup/resolver_old.sh \
 	$(srcdir)/src/cli/setup/standalone.sh \
@@ -40,13 +38,15 @@ cluster_parts = \
 	$(srcdir)/src/cli/setup/main.sh
 resolver_parts = \
 	$(srcdir)/src/cli/setup/base.sh \
+	$(srcdir)/src/cli/setup/local_resolver.sh \
 	$(srcdir)/src/cli/setup/resolver.sh \
 	$(srcdir)/src/cli/setup/resolver_old.sh \
 	$(srcdir)/src/cli/setup/resolver_main.sh
 EXTRA_DIST += src/cli/setup
 bin_SCRIPTS = rollcall-cluster rollcall-resolver
 CLEANFILES += $(bin_SCRIPTS)
-fill_paths = sed -e 's|@sbindir[@]|$(sbindir)|g' -e 's|@sysconfdir[@]|$(sysconfdir)|g'
+fill_paths = sed -e 's|@bindir[@]|$(bindir)|g' -e 's|@sbindir[@]|$(sbindir)|g' -e 's|@sysconfdir[@]|$(sysconfdir)|g' \
+	-e 's|@pkglibexecdir[@]|$(pkglibexecdir)|g'
 join_parts = $(fill_paths) -e '/^. shellcheck shell=/d'
 rollcall-cluster: $(cluster_parts) Makefile
 	$(AM_V_GEN)$(join_parts) $(cluster_parts) > $@.new && chmod +x $@.new && mv $@.new $@
@@ -73,32 +73,27 @@ release: dist
 
 # systemd also searches /usr/local/lib. Packages override this with systemdunitdir=/lib/systemd/system.
 systemdunitdir = $(prefix)/lib/systemd/system
-nodist_systemdunit_DATA = contrib/systemd/rollcall-virtual.service
-CLEANFILES += contrib/systemd/rollcall-virtual.service
-contrib/systemd/rollcall-virtual.service: contrib/systemd/rollcall-virtual.service.in Makefile
-	$(AM_V_GEN)$(MKDIR_P) contrib/systemd && \
-	sed -e 's|@bindir[@]|$(bindir)|g' $(srcdir)/contrib/systemd/rollcall-virtual.service.in > $@
+client_units = contrib/systemd/rollcall-virtual.service
+agent_units = contrib/systemd/rollcall-agent.service
+server_units = \
+	contrib/systemd/rollcall-containers.socket \
+	contrib/systemd/rollcall-relay.service \
+	contrib/systemd/rollcall-resolver.service \
+	contrib/systemd/rollcall-resolver.socket \
+	contrib/systemd/rollcall-veth.service \
+	contrib/systemd/rollcalld.service
+all_units = $(client_units) $(agent_units) $(server_units)
+CLEANFILES += $(all_units)
+$(all_units): $(all_units:=.in) Makefile
+	$(AM_V_GEN)$(MKDIR_P) contrib/systemd && $(fill_paths) $(srcdir)/$@.in > $@
 
+nodist_systemdunit_DATA = $(client_units)
 if WITH_AGENT
-nodist_systemdunit_DATA += contrib/systemd/rollcall-agent.service
-CLEANFILES += contrib/systemd/rollcall-agent.service
-contrib/systemd/rollcall-agent.service: contrib/systemd/rollcall-agent.service.in Makefile
-	$(AM_V_GEN)$(MKDIR_P) contrib/systemd && \
-	sed -e 's|@bindir[@]|$(bindir)|g' $(srcdir)/contrib/systemd/rollcall-agent.service.in > $@
+nodist_systemdunit_DATA += $(agent_units)
 endif
 
 if WITH_SERVER
-nodist_systemdunit_DATA += contrib/systemd/rollcalld.service
-CLEANFILES += contrib/systemd/rollcalld.service
-contrib/systemd/rollcalld.service: contrib/systemd/rollcalld.service.in Makefile
-	$(AM_V_GEN)$(MKDIR_P) contrib/systemd && \
-	$(fill_paths) $(srcdir)/contrib/systemd/rollcalld.service.in > $@
-
-nodist_systemdunit_DATA += contrib/systemd/rollcall-resolver.service
-CLEANFILES += contrib/systemd/rollcall-resolver.service
-contrib/systemd/rollcall-resolver.service: contrib/systemd/rollcall-resolver.service.in Makefile
-	$(AM_V_GEN)$(MKDIR_P) contrib/systemd && \
-	$(fill_paths) $(srcdir)/contrib/systemd/rollcall-resolver.service.in > $@
+nodist_systemdunit_DATA += $(server_units)
 
 sysusersdir = $(prefix)/lib/sysusers.d
 install-data-hook:

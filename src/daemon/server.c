@@ -19,7 +19,9 @@
 #include "control/core/io/log.h"
 #include "control/core/io/probes.h"
 #include "nameserver/forward/io/module.h"
+#include "nameserver/forward/options.h"
 #include "nameserver/hostnames/io/cares.h"
+#include "nameserver/workers/module.h"
 #include "platform/sys/random.h"
 #include "platform/sys/sd_notify.h"
 
@@ -178,6 +180,7 @@ static void on_stop_signal(struct ev_loop *loop, struct ev_signal *w, int events
 {
     struct server *s = w->data;
     log_event(LOG_LEVEL_INFO, "stopping", "signal", strsignal(w->signum), NULL);
+    s->n_stop_signals++;
     server_shut_down(s, STOP_SIGNAL);
 }
 
@@ -543,10 +546,21 @@ void server_report_ready(const struct server *s, int fd)
     buf_fini(&http);
 }
 
+/* Keeps the server running until the forwarded queries have their responses. A second signal ends the wait. */
+static void finish_queries(struct server *s)
+{
+    uint64_t deadline_ms = clock_mono_ms() + forward_config(s->inputs->config)->timeout_ms;
+    nameserver_drain(s->nameserver, s->sockets.is_dns_held ? DRAIN_TO_QUEUE : DRAIN_TO_CLOSE);
+    while (nameserver_stage(s->nameserver) != WORKER_DONE && clock_mono_ms() < deadline_ms && s->n_stop_signals == 1)
+        ev_run(s->loop, EVRUN_ONCE);
+}
+
 void server_run(struct server *s)
 {
     main_loop_begin(s->main_loop);
     ev_run(s->loop, 0);
+    if (s->lifecycle.stop == STOP_SIGNAL)
+        finish_queries(s);
     on_iteration_end(s); /* Finish the interrupted iteration, so that pending replies are sent. */
     if (s->lifecycle.stop != STOP_REPLACED)
         sd_notify_send("STOPPING=1");

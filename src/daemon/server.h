@@ -45,6 +45,7 @@ struct server {
     struct incoming_upgrade upgrade_in;
     struct outgoing_upgrade upgrade_out;
     struct ev_signal on_term, on_int, on_hup, on_usr1, on_usr2;
+    unsigned n_stop_signals;
     struct ev_io on_reload_request;
     int reload_client;        /* the connection of --reload that waits for its reply, or -1 */
     unsigned pending_reloads; /* accepted reloads that a module has not completed yet */

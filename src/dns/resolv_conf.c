@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
@@ -21,6 +22,15 @@ bool resolv_conf_parse_server(const char *text, struct forward_server *out)
         return true;
     out->is_v6 = true;
     return inet_pton(AF_INET6, unscoped, out->address) == 1;
+}
+
+bool resolv_conf_is_local_resolver(const struct forward_server *server)
+{
+    static const uint8_t addresses[][4] = {{127, 0, 0, 80}, {169, 254, 80, 53}, {169, 254, 80, 54}, {169, 254, 80, 55}};
+    for (size_t i = 0; !server->is_v6 && i < ARRAY_LEN(addresses); i++)
+        if (memcmp(server->address, addresses[i], sizeof(addresses[i])) == 0)
+            return true;
+    return false;
 }
 
 /* Adds a name server, unless the list is full. Text that is not an address is stored in r->invalid instead. */
@@ -53,7 +63,6 @@ void resolv_conf_read_line(char *line, struct resolv_conf *r)
 {
     if (line[0] == '#' || line[0] == ';') {
         r->is_from_networkmanager |= strstr(line, "NetworkManager") != NULL;
-        r->is_from_rollcall |= strstr(line, "rollcall resolver") != NULL;
         return;
     }
     char *rest = NULL;

@@ -12,6 +12,9 @@
 #define RESOLV_SERVERS_USED 3                   /* glibc queries only the first three */
 #define RESOLV_ADDRESS_MAX  64
 
+/* `rollcall resolver enable` puts this before the lines of the host's own name servers. */
+#define RESOLV_OWN_SERVER_MARK "#rollcall: "
+
 struct resolv_conf {
     char servers[RESOLV_SERVERS_MAX][RESOLV_ADDRESS_MAX]; /* as written, such as "fe80::1%eth0" */
     struct forward_server addresses[RESOLV_SERVERS_MAX];  /* the same servers, parsed; the scope is 0 */
@@ -20,7 +23,6 @@ struct resolv_conf {
     char search[1024];                /* domains enclosed in spaces: " corp.example service.local " */
     unsigned ndots;
     bool is_from_networkmanager; /* a comment mentions NetworkManager */
-    bool is_from_rollcall;       /* a comment mentions `rollcall resolver` */
 };
 
 /* Parses a whole file and applies the defaults of glibc: ndots is 1, and the server is 127.0.0.1 if none is listed. */
@@ -30,5 +32,7 @@ void resolv_conf_read_line(char *line, struct resolv_conf *r);
 /* Parses an IP address into a server with port 53, and ignores the %scope of an IPv6 one. Returns false for other
  * text. */
 bool resolv_conf_parse_server(const char *text, struct forward_server *out);
+/* Returns true for the addresses of the local resolver; see rollcall-resolver(8). */
+bool resolv_conf_is_local_resolver(const struct forward_server *server);
 
 #endif

@@ -64,14 +64,15 @@ resolves_at_once() { prints "^$2 " on d timeout 0.9 getent ahostsv4 "$1"; }
 resolves_all() { # UPSTREAM
     succeeds resolves_at_once web.service.local 10.0.0.5
     succeeds resolves_at_once www.example.com "$1"
+    fails prints . on d sh -c 'grep ^nameserver /etc/resolv.conf | grep -v " 127\\.0\\.0\\.\\| 169\\.254\\.80\\."'
 }
 # The packets of d to these servers vanish.
 cut_off() { for server; do ip -n d neighbour replace "$server" lladdr 02:00:00:00:09:09 dev eth0 nud permanent; done; }
 has_own_resolver() { # UPSTREAM
     eventually resolves d www.example.com "$1"
     fails on d getent hosts web.service.local
-    fails prints . on d sh -c 'grep -Rls "rollcall resolver\|10\.0\.0\.[123]$" /etc/resolv* /etc/dhcp \
-        /etc/NetworkManager /etc/systemd/resolved.conf.d; pgrep -x rollcalld'
+    fails prints . on d sh -c 'grep -Rls "rollcall resolver\|10\.0\.0\.[123]$" /etc/resolv* /etc/dhcp* \
+        /etc/NetworkManager /etc/systemd/resolved.conf.d /etc/systemd/network /lib/resolvconf; pgrep -x rollcalld'
 }
 
 test_owner() {
@@ -97,8 +98,8 @@ test_owner() {
     resolves_all "$upstream"
 
     succeeds on d systemctl stop rollcall-resolver
-    eventually resolves d web.service.local 10.0.0.5
-    succeeds on d getent hosts www.example.com
+    succeeds resolves d web.service.local 10.0.0.5
+    succeeds resolves d www.example.com "$upstream"
     succeeds on d systemctl start rollcall-resolver
     succeeds on d sh -c 'dpkg -i /srv/rollcall-client_*.deb /srv/rollcall-server-core_*.deb'
     resolves_all "$upstream"
@@ -112,6 +113,7 @@ test_owner() {
     succeeds on d sh -c "$apt purge rollcall-client"
     printed 'keys and tokens stay in /etc/rollcall/cluster'
     has_own_resolver "$upstream"
+    succeeds prints "^$upstream$" on d dig +short @169.254.80.53 www.example.com # as a running container does
     discard_d
 }
 
@@ -143,7 +145,8 @@ part_single() {
     reboot_d dhcpcd
     eventually resolves d own.service.local 10.0.0.4
     succeeds on d systemctl stop rollcalld
-    eventually resolves_at_once www.example.com $gateway
+    succeeds resolves_at_once www.example.com $gateway
+    succeeds resolves_at_once own.service.local 10.0.0.4
     succeeds on d systemctl start rollcalld
     succeeds on d sh -c "touch /etc/rollcall/tokens; $apt purge rollcall-server"
     printed '/etc/rollcall/tokens was not deleted'
@@ -158,6 +161,10 @@ part_single() {
     has_own_resolver $gateway
 
     heading "a host whose name servers were replaced by hand"
+    on d tar -C /srv -c ca.pem token >"$work/credentials.tar"
+    destroy d
+    boot_with static
+    on d tar -C /srv -x <"$work/credentials.tar"
     succeeds on d sh -c 'echo nameserver 10.0.0.2 >/etc/resolv.conf'
     succeeds on d env ROLLCALL_TLS_CA=/srv/ca.pem rollcall resolver enable -s 10.0.0.2:5380 --token-file /srv/token
     printed 'no name server besides rollcall'

@@ -203,6 +203,13 @@ bool doctor_info(struct doctor *d, const char *name, char *out, size_t cap)
 
 /* ── system files and sockets ── */
 
+bool doctor_can_access(const struct doctor *d, const char *path, int mode)
+{
+    char full[PATH_MAX];
+    snprintf(full, sizeof(full), "%s%s", d->root, path);
+    return access(full, mode) == 0;
+}
+
 FILE *doctor_open(const struct doctor *d, const char *path)
 {
     char full[PATH_MAX];

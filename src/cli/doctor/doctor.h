@@ -88,6 +88,8 @@ bool doctor_searches_services(const struct doctor *d);
 
 /* Copies a field of the server's INFO, like server_info_field. */
 bool doctor_info(struct doctor *d, const char *name, char *out, size_t cap);
+/* Returns true if access(2) permits `mode` for a system file under --root. */
+bool doctor_can_access(const struct doctor *d, const char *path, int mode);
 /* Opens a system file under --root for reading. Returns NULL on failure. */
 FILE *doctor_open(const struct doctor *d, const char *path);
 /* Reads a system file under --root, truncating it to fit. On failure, sets `out` to "" and returns false. */
@@ -115,8 +117,6 @@ bool doctor_info_lists(struct doctor *d, const char *field, const char *host, co
 /* Returns true if `address` is that of a container engine's bridge which does not exist at present, and rollcalld will
  * respond on its port 53 when it does. That is no fault, and a query to it would only time out. */
 bool doctor_awaits_bridge(struct doctor *d, const char *address);
-/* Returns true if `address` is that of a container engine's bridge, and rollcalld runs on this host. */
-bool doctor_is_own_bridge(struct doctor *d, const char *address);
 /* Returns true for 127.0.0.0/8 and ::1. */
 bool doctor_is_loopback(const char *address);
 /* Parses "10.0.0.53", "10.0.0.53:53" or "[2001:db8::53]:53". The default port is 53. Returns false if invalid. */

@@ -20,21 +20,13 @@
 #define NETWORKMANAGER_UPSTREAMS "/run/NetworkManager/no-stub-resolv.conf"
 #define PODMAN_CONFIG            "/etc/containers/containers.conf"
 
-/* Returns true if access(2) permits `mode` for `path` under --root. */
-static bool can_access(const struct doctor *d, const char *path, int mode)
-{
-    char full[PATH_MAX];
-    snprintf(full, sizeof(full), "%s%s", d->root, path);
-    return access(full, mode) == 0;
-}
-
 static bool has_program(const struct doctor *d, const char *name)
 {
     static const char *const directories[] = {"/usr/bin", "/usr/sbin", "/usr/local/bin", "/usr/local/sbin"};
     for (size_t i = 0; i < ARRAY_LEN(directories); i++) {
         char path[64];
         snprintf(path, sizeof(path), "%s/%s", directories[i], name);
-        if (can_access(d, path, X_OK))
+        if (doctor_can_access(d, path, X_OK))
             return true;
     }
     return false;
@@ -123,7 +115,7 @@ void engine_find_docker(const struct doctor *d, struct engine *out)
     char text[DOCTOR_FILE_MAX];
     *out = (struct engine){.name = "Docker", .gateway = DOCKER_GATEWAY};
     /* The program `docker` proves nothing, because it may talk to another machine. */
-    out->is_installed = has_program(d, "dockerd") || can_access(d, "/run/docker", F_OK);
+    out->is_installed = has_program(d, "dockerd") || doctor_can_access(d, "/run/docker", F_OK);
     doctor_read(d, DOCKER_CONFIG, text);
     json_t *config = json_loads(text, 0, NULL);
     read_docker_config(config, out);
@@ -208,7 +200,7 @@ static void read_podman_configs(const struct doctor *d, struct engine *e)
 void engine_find_podman(const struct doctor *d, struct engine *out)
 {
     *out = (struct engine){.name = "Podman", .gateway = PODMAN_GATEWAY};
-    out->is_installed = has_program(d, "podman") || can_access(d, "/run/libpod", F_OK);
+    out->is_installed = has_program(d, "podman") || doctor_can_access(d, "/run/libpod", F_OK);
     read_podman_configs(d, out);
     find_bridge("cni-podman0", out); /* before Podman 4 */
     find_bridge("podman0", out);

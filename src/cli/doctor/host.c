@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
+#include <unistd.h>
 
 #include "base/array.h"
 #include "base/text/ascii.h"
@@ -13,6 +14,12 @@
 
 #define RESOLVED_SOCKET "/run/systemd/resolve/io.systemd.Resolve"
 #define NSCD_SOCKET     "/run/nscd/socket"
+#define LOCAL_RESOLVER  "127.0.0.80"
+
+/* `rollcall resolver enable` leaves these files. */
+#define RESOLVER_ADDRESSES ROLLCALL_CONFIG_DIR "/resolver/name-servers"
+#define RESOLVER_OF_1_1    ROLLCALL_CONFIG_DIR "/resolver/owner"
+#define RESOLVER_OF_1_0    ROLLCALL_CONFIG_DIR "/cluster/resolver"
 
 static void advise_resolver_command(struct doctor *d)
 {
@@ -136,14 +143,11 @@ static void advise_local_resolver(struct doctor *d, const char *server)
 /* Chooses the advice for a name server that failed to resolve the service domain with the error `cause`. */
 static void advise_for(struct doctor *d, const char *server, const struct err *cause)
 {
-    if (strcmp(server, RESOLVED_STUB) == 0)
-        advise_resolver_command(d);
-    else if (doctor_is_loopback(server) && cause->code == ERR_NOTFOUND)
+    bool is_other_resolver = doctor_is_loopback(server) && cause->code == ERR_NOTFOUND;
+    if (is_other_resolver && strcmp(server, RESOLVED_STUB) != 0 && strcmp(server, LOCAL_RESOLVER) != 0)
         advise_local_resolver(d, server);
-    else if (doctor_is_own_bridge(d, server)) /* The check of the containers gives the settings. */
-        buf_printf(&d->advice, "Containers need this name server. Make rollcalld serve %s port 53.\n", server);
-    else if (strcmp(d->port, "53") != 0)
-        doctor_advise_listen(d, d->address); /* resolv.conf supports only port 53 */
+    else if (strcmp(d->port, "53") != 0 && !d->is_server_local)
+        doctor_advise_listen(d, d->address); /* Other hosts reach a server only on port 53. */
     else
         advise_resolver_command(d);
 }
@@ -164,11 +168,30 @@ static void check_options(struct doctor *d)
                   d->resolv.ndots);
 }
 
+/* Checks the set-up of `rollcall resolver enable`, if the host has one. */
+static void check_local_resolver(struct doctor *d)
+{
+    char text[DOCTOR_FILE_MAX];
+    if (doctor_read(d, RESOLVER_ADDRESSES, text)) {
+        text[strcspn(text, " \n")] = '\0';
+        if (doctor_is_rollcalld(d, text))
+            return;
+        buf_puts(&d->advice, "See `journalctl -u rollcall-resolver`, and run `sudo rollcall resolver enable` again.\n");
+        doctor_report(d, DOCTOR_WARNING, "the local resolver does not respond on %s, so lookups are slow or fail",
+                      text);
+    } else if (doctor_can_access(d, RESOLVER_OF_1_1, F_OK) || doctor_can_access(d, RESOLVER_OF_1_0, F_OK)) {
+        buf_puts(&d->advice, "Run `sudo rollcall resolver enable` again, and restart any containers.\n");
+        doctor_report(d, DOCTOR_WARNING,
+                      "an earlier release has set up this host's resolver, with which musl and c-ares can fail");
+    }
+}
+
 void doctor_resolv(struct doctor *d)
 {
     const struct resolv_conf *r = &d->resolv;
     struct err cause = {.code = 0};
     size_t n_working = 0;
+    check_local_resolver(d);
     if (r->invalid[0] != '\0') {
         advise_for(d, "", &cause);
         doctor_report(d, DOCTOR_ERROR, "invalid `nameserver %s` is ignored: expected an IP address without a port",
@@ -181,8 +204,6 @@ void doctor_resolv(struct doctor *d)
             continue;
         if (doctor_resolves_domain(d, server, &cause))
             continue;
-        if (n_working > 0 && r->is_from_rollcall && cause.code == ERR_NOTFOUND)
-            break; /* The host's own name servers follow its rollcalld on purpose. */
         advise_for(d, server, &cause);
         if (n_working == 0)
             doctor_report(d, DOCTOR_ERROR, "the name server %s cannot resolve %s: %s", server, d->domain, cause.text);

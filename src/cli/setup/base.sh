@@ -175,9 +175,12 @@ address_of() {
     echo "${text//[][]/}"
 }
 
+# Prints this host's addresses, except for link-local ones such as that of rollcall0.
+own_addresses() { hostname -I | sed 's/169\.254\.[0-9.]* //g'; }
+
 check_own_address() { # ADDRESS
     local own
-    own=$(hostname -I)
+    own=$(own_addresses)
     [[ " $own " == *" $1 "* ]] || fail "this host does not have the address $1; it has ${own% }"
 }
 

@@ -105,7 +105,7 @@ choose_identity() {
     if [ ${#operands[@]} -eq 1 ]; then
         parse_host "${operands[0]}"
     else
-        read -r -a own <<<"$(hostname -I)"
+        read -r -a own <<<"$(own_addresses)"
         [ ${#own[@]} -eq 1 ] || usage_error "init: choose one of this host's addresses (${own[*]}): init NAME=ADDRESS"
         parse_host "$(hostname -s | tr '[:upper:]' '[:lower:]')=${own[0]}"
     fi

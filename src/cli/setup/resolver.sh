@@ -1,39 +1,36 @@
-# Points the host's resolver at rollcalld: at the host's own server, or else at a local resolver that forwards to the
-# servers. See rollcall-resolver(8) and docs/design/setup.md.
+# Points the host's resolver at the local resolver. See rollcall-resolver(8) and docs/design/setup.md.
 #
-# A marked block of lines goes at the top of resolv.conf, and into the files from which its owner builds it. The host's
-# own name servers stay below the block, where rollcalld finds them and where they remain if the block is removed.
+# Clients do not agree on the order of name servers, so resolv.conf may list none that would deny service names. The
+# host's own become marked comments there, which the local resolver follows and `disable` restores.
 # shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
 
 resolv_conf=/etc/resolv.conf
-resolver_dir=$etc/resolver
-resolver_config=$resolver_dir/rollcalld.conf # exists only on a host with a local resolver
-resolver_owner=$resolver_dir/owner           # exists from the first change until the last is undone
+resolver_owner=$resolver_dir/owner # exists from the first change until the last is undone
 resolver_verified=$resolver_dir/verified
-resolver_unit=rollcall-resolver.service
-# rollcalld or dnsmasq may have 127.0.0.1, or be installed later.
-resolver_address=127.0.0.80
+resolver_name_servers=$resolver_dir/name-servers # Release 1.1 did not write it.
 
 resolv_conf_head=/etc/resolv.conf.head # of dhcpcd and openresolv
 resolvconf_head=/etc/resolvconf/resolv.conf.d/head
-dhclient_hook=/etc/dhcp/dhclient-enter-hooks.d/rollcall
+resolvconf_hook=/etc/resolvconf/update-libc.d/00rollcall
+openresolv_hook=/lib/resolvconf/libc.d/00rollcall
+dhclient_hook=/etc/dhcp/dhclient-enter-hooks.d/00rollcall # The operator's hooks come later, and override it.
+dhcpcd_hook=/etc/dhcpcd.enter-hook
 networkmanager_drop_in=/etc/NetworkManager/conf.d/zz-rollcall.conf
 resolved_drop_in=/etc/systemd/resolved.conf.d/zz-rollcall_resolver.conf # It follows the file of release 1.0.
-resolver_generated='# Written by rollcall resolver, which overwrites any change.'
-block_begin='# Start of the lines that rollcall resolver maintains'
-block_end='# End of the lines that rollcall resolver maintains'
 
-# ── what the host should use ──
+block_title='# rollcall resolver has added the local resolver, which forwards to the marked name servers.'
+own_mark='#rollcall: '
+local_line='^nameserver \(127\.0\.0\.80\|169\.254\.80\.5[345]\)$'
+mark_own_servers="/$local_line/!s/^nameserver/$own_mark&/" # a sed script
 
-uses_own_server=''
-name_servers=()     # for resolv.conf
-resolver_domains=() # those that the servers serve, and then those that they forward
+name_servers=() # for resolv.conf
+
+# ── the servers ──
 
 # Sets `servers` from the client's settings, or empties it if they name this host.
 load_servers_from_client() {
     local list each found=()
     list=$(ask_for_status | json_strings servers) || [ -n "$is_dry_run" ] || fail "cannot read the server's domains"
-    list=${given_server:-${ROLLCALL_SERVER:-$list}}
     servers=()
     for each in ${list//,/ }; do
         [[ $each != unix:* ]] || return 0
@@ -55,78 +52,20 @@ ask_for_status() {
     fi
 }
 
-# Prints the addresses of a server's DNS listeners on port 53. Containers can use those that are not loopback.
-own_name_servers() { # LISTENERS
-    local each
-    for each in ${1//,/ }; do
-        case $each in
-        0.0.0.0:53 | '[::]:53') echo 127.0.0.1 ;;
-        *:53) address_of "$each" ;;
-        esac
-    done
-}
-
-# Sets the three variables above from the output of ask_for_status.
-plan_resolver() { # STATUS
-    local domain_pattern='[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*'
-    mapfile -t resolver_domains < <(json_strings '\(forwarded_\)\?domain_[0-9]*' <<<"$1" | grep -xE "$domain_pattern")
-    [ ${#resolver_domains[@]} -gt 0 ] || fail "the server reports no domain"
-    if [ "$role" = server ] || [ "$role" = node ] || [ ${#servers[@]} -eq 0 ]; then
-        uses_own_server=yes
-        mapfile -t name_servers < <(own_name_servers "$(json_strings dns_listen <<<"$1")")
-        [ ${#name_servers[@]} -gt 0 ] || fail "resolv.conf supports only port 53; add 127.0.0.1:53 to [dns] listen"
-        command -v dockerd podman >/dev/null || name_servers=("${name_servers[0]}")
-    else
-        name_servers=("$resolver_address" "${servers[@]}")
-    fi
-    # Clients use three servers, and some query them all, so the host's own would deny service names. They are left
-    # within reach only after a sole address on this host, which responds first and has no other substitute.
-    if [ ${#name_servers[@]} -gt 1 ] || grep -qsE '^options.*\<rotate\>' $resolv_conf; then
-        name_servers+=("${name_servers[-1]}" "${name_servers[-1]}")
-    fi
-    name_servers=("${name_servers[@]:0:3}")
-}
-
 # ── generated files ──
 
-print_resolver_config() {
-    local domain
-    cat <<END
-$resolver_generated
-# Put your own settings in the directory conf.d beside this file.
-[server]
-workers = 1
-state_dir = /var/lib/rollcall-resolver
-[dns]
-listen = $resolver_address:53
-domain = rollcall-resolver.invalid
-[registry]
-listen =
-services_dir =
-[http]
-listen =
-[store]
-type = memory
-[forward]
-serve_stale = 1d
-END
-    for domain in $(printf '%s\n' "${resolver_domains[@],,}" in-addr.arpa ip6.arpa | sort -u); do
-        printf '[forward %s]\nupstreams = %s\nlive = yes\n' "$domain" "$(endpoints '' 53 "${servers[@]}")"
-    done
-}
-
-# Of two options or search lists, the later one wins, so the host's own stay in effect.
+# Of two search lists, the later one wins, so the host's own stays in effect.
 print_block() {
-    echo "$block_begin"
-    printf 'nameserver %s\n' "${name_servers[@]}"
-    echo 'options timeout:1 attempts:5'
+    echo "$block_title"
     # The domain of the host's name is the default search domain, in which services could capture other names.
     [[ $(hostname) != *".${resolver_domains[0]}" ]] || echo 'search .'
-    echo "$block_end"
+    printf 'nameserver %s\n' "${name_servers[@]:0:2}"
 }
 
+# Docker gives containers the servers of systemd-resolved. Most clients use only three, so these hide any that follow.
+# The local resolver has a cache, and that of systemd-resolved would keep failures and defeat load balancing.
 print_resolved_drop_in() {
-    printf '%s\n[Resolve]\nDNS=\nDNS=%s\nDomains=%s\n' "$resolver_generated" "${name_servers[*]}" \
+    printf '%s\n[Resolve]\nDNS=\nDNS=%s\nDomains=%s\nCache=no\n' "$resolver_generated" "${name_servers[*]}" \
         "${resolver_domains[*]/#/\~}"
 }
 
@@ -134,42 +73,56 @@ print_resolved_drop_in() {
 print_dhclient_hook() {
     cat <<END
 $resolver_generated
-[ -L $resolv_conf ] || make_resolv_conf() {
+[ -L $resolv_conf ] || grep -qs '^[^#]*make_resolv_conf' ${dhclient_hook%.d/*} || make_resolv_conf() {
     [ -n "\$new_domain_name_servers" ] || return 0
     {
         cat $resolv_conf_head
         [ -z "\$new_domain_search\$new_domain_name" ] || echo "search \$new_domain_name \$new_domain_search"
-        printf 'nameserver %s\n' \$new_domain_name_servers
+        printf '${own_mark}nameserver %s\n' \$new_domain_name_servers
     } >$resolv_conf.rollcall && chmod 644 $resolv_conf.rollcall && mv $resolv_conf.rollcall $resolv_conf
 }
 END
 }
 
-# In a container, resolv.conf is a mount point, which cannot be replaced.
-put_resolver_file() { # FILE
-    if mountpoint -q "$1"; then
-        cat >"$1"
+# dhcpcd calls this function with the old and the new file. An edit afterwards would make it truncate and rewrite
+# resolv.conf at every renewal. The hook is the operator's file, so all of this is on one line that can be found again.
+print_dhcpcd_hook() {
+    # shellcheck disable=SC2016 # dhcpcd expands them.
+    printf 'comp_file() { [ "$1" != %s ] || sed -i %s "$2"; cmp -s "$1" "$2"; } %s\n' \
+        $resolv_conf "'$mark_own_servers'" "$resolver_generated"
+}
+
+print_resolvconf_hook() {
+    printf '#!/bin/sh\n%s\nsed -i --follow-symlinks %s %s\n' "$resolver_generated" "'$mark_own_servers'" $resolv_conf
+}
+
+# ── editing files ──
+
+# Prints the file, if it exists, as it would be without rollcall.
+without_block() { # FILE
+    [ -e "$1" ] || return 0
+    without_old_block <"$1" | sed -e "/^$block_title\$/,+1{/^search \.\$/d}" -e "/^$block_title\$/d" \
+        -e "/$local_line/d" -e "s/^$own_mark//" -e "/$resolver_generated\$/d"
+}
+
+with_block() { # FILE
+    print_block
+    without_block "$1" | sed "$mark_own_servers"
+}
+
+# rewrite FILE COMMAND...: replaces the file with the command's output, which may be made from it. In a container,
+# resolv.conf is a mount point, which cannot be replaced.
+rewrite() {
+    "${@:2}" >"$tmp/edited"
+    if mountpoint -q "$1" || [ ! -s "$tmp/edited" ]; then
+        cat "$tmp/edited" >"$1"
     else
-        put "$1" 644
+        put "$1" "$(stat -L -c %a "$1" 2>/dev/null || echo 644)" <"$tmp/edited"
     fi
 }
 
-without_block() { [ ! -e "$1" ] || sed "/^$block_begin\$/,/^$block_end\$/d" "$1"; }
-
-add_block() { # FILE
-    { print_block && without_block "$1"; } >"$tmp/edited"
-    put_resolver_file "$1" <"$tmp/edited"
-}
-
-remove_block() { # FILE
-    grep -qsxF "$block_begin" "$1" || return 0
-    without_block "$1" >"$tmp/edited"
-    if [ -s "$tmp/edited" ]; then
-        put_resolver_file "$1" <"$tmp/edited"
-    else
-        : >"$1"
-    fi
-}
+add_block() { rewrite "$1" with_block "$1"; }
+remove_block() { [ ! -e "$1" ] || cmp -s "$1" <(without_block "$1") || rewrite "$1" without_block "$1"; }
 
 # ── the owner of resolv.conf ──
 
@@ -193,15 +146,62 @@ detect_owner() {
     fi
 }
 
+# Prints the name of each Ethernet or wireless link of systemd-networkd, and the path of a drop-in for it.
+list_networkd_links() {
+    local link file
+    for link in /sys/class/net/*/ifindex; do
+        file=$(sed -n 's/^NETWORK_FILE=//p' "/run/systemd/netif/links/$(<"$link")" 2>/dev/null) || continue
+        link=${link%/*}
+        if [ -n "$file" ] && [ "$(<"$link/type")" = 1 ]; then
+            echo "${link##*/} /etc/systemd/network/${file##*/}.d/zz-rollcall.conf"
+        fi
+    done
+}
+
+# c-ares uses every server that Docker gives it. systemd-resolved omits those of a link that is no default route.
+hide_networkd_servers() {
+    local link drop_in
+    while read -r link drop_in; do
+        [[ $(resolvectl default-route "$link") == *yes ]] || continue
+        printf '%s\n[Network]\nDNSDefaultRoute=no\n' "$resolver_generated" | put "$drop_in" 644
+        resolvectl default-route "$link" no # A reload of systemd-networkd would interrupt the link.
+    done < <(list_networkd_links)
+}
+
+restore_networkd_servers() {
+    local link drop_in
+    while read -r link drop_in; do
+        [ ! -e "$drop_in" ] || resolvectl default-route "$link" yes || :
+    done < <(list_networkd_links)
+    for drop_in in /etc/systemd/network/*.d/zz-rollcall.conf; do
+        rm "$drop_in"
+        rmdir --ignore-fail-on-non-empty "${drop_in%/*}"
+    done
+}
+
+# After a few restarts in a row, systemd would refuse to start it again.
+reload_resolved() {
+    systemctl reset-failed systemd-resolved
+    systemctl try-reload-or-restart systemd-resolved
+}
+
+with_dhcpcd_hook() {
+    without_block $dhcpcd_hook
+    print_dhcpcd_hook
+}
+
 configure_owner() { # OWNER
     if [ "$1" = resolved ]; then
         print_resolved_drop_in | put $resolved_drop_in 644
-        systemctl reload-or-restart systemd-resolved
+        reload_resolved
+        hide_networkd_servers
         return
     fi
     add_block $resolv_conf_head
     case $1 in
     resolvconf)
+        [ ! -d ${openresolv_hook%/*} ] || print_resolvconf_hook | put $openresolv_hook 755
+        [ ! -e $resolvconf_head ] || print_resolvconf_hook | put $resolvconf_hook 755
         [ ! -e $resolvconf_head ] || add_block $resolvconf_head
         quietly resolvconf -u
         ;;
@@ -214,6 +214,8 @@ configure_owner() { # OWNER
         ;;
     file)
         [ ! -d ${dhclient_hook%/*} ] || print_dhclient_hook | put $dhclient_hook 644
+        rm -f "$old_dhclient_hook"
+        ! command -v dhcpcd >/dev/null || rewrite $dhcpcd_hook with_dhcpcd_hook
         [ -L $resolv_conf ] || add_block $resolv_conf
         ;;
     esac
@@ -221,46 +223,58 @@ configure_owner() { # OWNER
 
 # A package may be removed while systemd or the owner is not running, so their failures do not stop this.
 restore_owner() { # OWNER
-    rm -f $dhclient_hook $networkmanager_drop_in $resolved_drop_in
-    remove_block $resolv_conf_head
-    [ -s $resolv_conf_head ] || rm -f $resolv_conf_head
+    local file
+    restore_networkd_servers
+    rm -f $dhclient_hook "$old_dhclient_hook" $resolvconf_hook $openresolv_hook $networkmanager_drop_in $resolved_drop_in
+    for file in $resolv_conf_head $dhcpcd_hook; do
+        remove_block "$file"
+        [ -s "$file" ] || rm -f "$file"
+    done
     remove_block $resolvconf_head
     remove_block "$(readlink -f $resolv_conf)"
     [ ! -L "$resolver_dir/link" ] || mv "$resolver_dir/link" $resolv_conf
     case $1 in
-    resolved) systemctl try-reload-or-restart systemd-resolved || : ;;
+    resolved) reload_resolved || : ;;
     networkmanager) systemctl try-reload-or-restart NetworkManager || : ;;
     esac
 }
 
-# ── the local resolver ──
+# ── the switch ──
 
-start_local_resolver() {
-    print_resolver_config >"$tmp/resolver.conf"
-    quietly rollcalld -t -c "$tmp/resolver.conf" -o server.user=root
-    put "$resolver_config" 644 <"$tmp/resolver.conf"
-    enable_unit $resolver_unit
-    quietly systemctl reload-or-restart $resolver_unit
+has_container_engine() { command -v dockerd podman >/dev/null; }
+
+# Sets `name_servers` to the addresses of the local resolver that work, and fails if containers would have none.
+find_name_servers() {
+    name_servers=()
+    if [ -e "$loopback_flag" ] && responds "$loopback_address"; then
+        name_servers=("$loopback_address")
+    fi
+    if responds "${container_addresses[0]}"; then
+        name_servers+=("${container_addresses[@]}")
+        check_bridges
+    elif has_container_engine || [ ${#name_servers[@]} -eq 0 ]; then
+        fail "the local resolver does not respond on ${container_addresses[0]}, so the host's resolver is as before." \
+            "See: journalctl -u 'rollcall-*'"
+    fi
 }
 
-stop_local_resolver() {
-    [ -e "$resolver_config" ] || return 0
-    systemctl --quiet disable $resolver_unit || :
-    systemctl stop $resolver_unit || :
-    rm -rf /var/lib/{private/,}rollcall-resolver "$resolver_config"
-}
-
-# The local resolver starts before the switch and stops after it, so that no lookup depends on it in between.
 switch_resolver() {
-    [ -n "$uses_own_server" ] || start_local_resolver
     configure_owner "$(cat "$resolver_owner")"
-    [ -z "$uses_own_server" ] || stop_local_resolver
+    put "$resolver_name_servers" 644 <<<"${name_servers[*]}"
 }
 
-switch_resolver_if_changed() {
+# Runs the command unless it has succeeded for the present servers and domains.
+when_plan_changed() { # COMMAND...
     local stamps=$resolver_dir
-    echo "${name_servers[*]}, ${servers[*]}, ${resolver_domains[*]}" >"$tmp/plan"
-    when_changed applied "$tmp/plan" -- switch_resolver
+    echo "${resolver_upstreams[*]}, ${resolver_domains[*]}" >"$tmp/plan"
+    when_changed applied "$tmp/plan" -- "$@"
+}
+
+update_local_resolver() {
+    read -r -a name_servers <"$resolver_name_servers"
+    configure_local_resolver
+    quietly systemctl try-reload-or-restart "$resolver_unit"
+    switch_resolver
 }
 
 # ── verification ──
@@ -274,15 +288,30 @@ check_verified_names() {
     done
 }
 
+# A node of kind or k3d runs in a container, and does not count.
+is_kubernetes_node() {
+    local file
+    ! compgen -G '/var/lib/kubelet/*' >/dev/null || return 0
+    while read -r file; do
+        [ ! "${file%/*}/ns/net" -ef /proc/self/ns/net ] || return 0
+    done < <(grep -lsxE 'kubelet|kubelite|k3s(-server|-agent)?' /proc/[0-9]*/comm)
+    return 1
+}
+
 # Finds what would make enable_resolver fail, before the command changes anything.
 check_resolver_options() {
     [ -n "$with_resolver" ] || return 0
+    if ! is_resolver_enabled && is_kubernetes_node; then
+        fail "this is a Kubernetes node, whose cluster DNS cannot use a local resolver. Instead, let CoreDNS forward" \
+            "the service domain; see: rollcall doctor --snippet coredns"
+    fi
     # An interrupted attempt may have broken the names, so enable_resolver undoes it before it checks them.
     if [ ! -e "$resolver_owner" ] || [ -e "$resolver_verified" ]; then
         check_verified_names
     fi
     detect_owner >/dev/null
     need rollcalld rollcall-server-core
+    need ip iproute2
 }
 
 # Prints the names that resolve now and must still resolve afterwards.
@@ -311,21 +340,26 @@ verify_resolver() { # NAME...
 warn_without_own_servers() {
     local each
     for each in $(without_block $resolv_conf | awk '$1 == "nameserver" { print $2 }'); do
-        [[ " ${name_servers[*]} ${servers[*]} " == *" $each "* ]] || return 0
+        [[ " ${resolver_upstreams[*]} " == *" $(endpoint "$each" 53) "* ]] || return 0
     done
     say "warning: this host has no name server besides rollcall, so other names fail too while rollcall is down." \
-        "Put your network's name servers below the marked lines of $resolv_conf, in place of rollcall's."
+        "Put your network's name servers into the marked lines of $resolv_conf, in place of rollcall's."
 }
 
 # ── commands ──
 
 undo_resolver() {
     [ -e "$resolver_owner" ] || return 0
-    rm -f "$resolver_verified" "$resolver_dir/applied"
+    rm -f "$resolver_verified" "$resolver_dir/applied" "$resolver_name_servers"
     restore_owner "$(cat "$resolver_owner")"
     stop_local_resolver
     rm "$resolver_owner"
     rmdir --ignore-fail-on-non-empty "$resolver_dir"
+}
+
+undo_resolver_and_relay() {
+    undo_resolver
+    stop_relay
 }
 
 enable_resolver() {
@@ -341,10 +375,15 @@ enable_resolver() {
     if [[ ! $(json_strings dns_listen <<<"$status") =~ ^((0\.0\.0\.0|\[::\]):[0-9]+,?)+$ ]]; then
         names="ns.${resolver_domains[0]} $names"
     fi
-    [ -e "$resolver_verified" ] || on_failure=undo_resolver
+    if [ ! -e "$resolver_verified" ]; then
+        on_failure=undo_resolver_and_relay
+        ! is_active "$relay_unit" || on_failure=undo_resolver # Containers may still depend on it.
+    fi
     put "$resolver_owner" 644 <<<"$owner"
+    start_local_resolver
+    find_name_servers
     rm -f "$resolver_dir/applied"
-    switch_resolver_if_changed
+    when_plan_changed switch_resolver
     # shellcheck disable=SC2086 # Names contain no spaces.
     verify_resolver $names
     on_failure=:
@@ -366,6 +405,10 @@ refresh_resolver() {
     refresh_old_resolver
     if [ -e "$resolver_verified" ] && status=$(ask_for_status 2>/dev/null); then
         plan_resolver "$status"
-        switch_resolver_if_changed
+        if [ -e "$resolver_name_servers" ]; then
+            when_plan_changed update_local_resolver
+        elif [ -e "$resolver_config" ] && [ -z "$uses_own_server" ]; then
+            when_plan_changed update_old_block
+        fi
     fi
 }

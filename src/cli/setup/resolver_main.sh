@@ -1,4 +1,4 @@
-# The command line of rollcall-resolver, which the build joins with base.sh and the two parts about the resolver.
+# The command line of rollcall-resolver, which the build joins with base.sh and the three parts about the resolver.
 # shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
 
 print_help() {
@@ -7,7 +7,7 @@ usage: rollcall resolver COMMAND [OPTIONS]
 
 resolver: let this host's programs resolve service names. Run it as root.
 
-  enable                        use this host's server, or else start a local resolver; undone if resolution breaks
+  enable                        start a local resolver, and let programs and containers use it; undone if that fails
   disable                       return to the host's own name servers
 
 options:
@@ -24,7 +24,7 @@ See rollcall-resolver(8).
 END
 }
 
-command='' given_server='' is_dry_run='' with_resolver=yes client_options=() verified_names=()
+command='' is_dry_run='' with_resolver=yes client_options=() verified_names=()
 
 read_arguments() {
     while [ $# -gt 0 ]; do
@@ -37,8 +37,7 @@ read_arguments() {
             [[ ${2:-} == [!-]* ]] || usage_error "$1 needs a value"
             case $1 in
             --verify) verified_names+=("$2") ;;
-            --token-file) client_options+=("$1" "$2") ;;
-            *) client_options+=("$1" "$2") given_server=$2 ;;
+            *) client_options+=("$1" "$2") ;;
             esac
             shift
             ;;
@@ -63,6 +62,7 @@ command_enable() {
     check_resolver_options
     step "point the resolver at rollcall, and verify it" enable_resolver
     conclude "Names in ${resolver_domains[0]:-} now resolve through ${name_servers[0]:-}."
+    ! has_container_engine || conclude "Containers that are already running need a restart to use it."
 }
 
 command_disable() {
@@ -72,6 +72,7 @@ command_disable() {
     fi
     begin_without_systemd
     step "restore the resolver" disable_resolver
+    ! is_active "$relay_unit" || conclude "Running containers keep their DNS through $relay_unit, until the next boot."
 }
 
 read_arguments "$@"

@@ -1,6 +1,48 @@
-# The resolver of a host that joined with release 1.0, which replaced the host's name servers with the cluster's. An
-# upgrade must not change how a host resolves, so that list follows the servers until `resolver enable` or `disable`.
+# The resolver as earlier releases set it up. An upgrade must not change how a host resolves, so their lists of name
+# servers follow the cluster until `resolver enable` or `disable`.
 # shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
+
+# ── release 1.1, which put a block with two servers before the host's own ──
+
+old_dhclient_hook=/etc/dhcp/dhclient-enter-hooks.d/rollcall
+old_block_begin='# Start of the lines that rollcall resolver maintains'
+old_block_end='# End of the lines that rollcall resolver maintains'
+
+# A filter. The last line of the block may be missing, so the block ends where its own kinds of line do.
+without_old_block() {
+    awk -v begin="$old_block_begin" -v end="$old_block_end" '
+        $0 == begin { expects = "servers"; n = 0; next }
+        expects == "servers" && /^nameserver / && ++n <= 3 { next }
+        expects != "" && /^(options timeout:1 attempts:5|search \.)$/ { expects = "end"; next }
+        { expects = "" }
+        $0 != end'
+}
+
+# Prints a file that has the block, or the drop-in of systemd-resolved, with the present servers.
+replace_old_servers() { # FILE
+    awk -v begin="$old_block_begin" -v first="$loopback_address" -v second="${servers[0]}" \
+        -v third="${servers[1]:-${servers[0]}}" '
+        $0 == begin { at = NR }
+        at && NR == at + 2 && /^nameserver / { $2 = second }
+        at && NR == at + 3 && /^nameserver / { $2 = third }
+        /^DNS=./ { $0 = "DNS=" first " " second " " third }
+        { print }' "$1"
+}
+
+update_old_block() {
+    local file
+    write_resolver_config "$loopback_address"
+    quietly systemctl try-reload-or-restart "$resolver_unit"
+    for file in "$resolv_conf_head" "$resolvconf_head" "$(readlink -f "$resolv_conf")"; do
+        ! grep -qsxF "$old_block_begin" "$file" || rewrite "$file" replace_old_servers "$file"
+    done
+    if [ -e "$resolved_drop_in" ]; then
+        rewrite "$resolved_drop_in" replace_old_servers "$resolved_drop_in"
+        reload_resolved
+    fi
+}
+
+# ── release 1.0, which replaced the host's name servers with the cluster's ──
 
 old_resolver=$state/resolver # holds the method
 old_resolvconf_unit=rollcall-resolvconf.service
@@ -13,7 +55,7 @@ declare -A old_resolver_files=(
 
 reload_old_resolver() { # METHOD
     case $1 in
-    resolved) systemctl try-reload-or-restart systemd-resolved || : ;;
+    resolved) reload_resolved || : ;;
     networkmanager) systemctl try-reload-or-restart NetworkManager || : ;;
     resolvconf) systemctl try-restart $old_resolvconf_unit || : ;;
     esac
@@ -31,8 +73,8 @@ refresh_old_resolver() {
         !n {
             n = split(list, each, " ")
             for (i = 1; i <= n; i++) print (/^DNS/ ? "DNS=" : "nameserver ") each[i]
-        }' "$file" >"$tmp/edited"
-    cmp -s "$tmp/edited" "$file" || put_resolver_file "$file" <"$tmp/edited"
+        }' "$file" >"$tmp/refreshed"
+    cmp -s "$tmp/refreshed" "$file" || rewrite "$file" cat "$tmp/refreshed"
     when_changed resolver "$file" -- reload_old_resolver "$method"
 }
 
@@ -45,8 +87,11 @@ remove_old_resolver() {
         systemctl --quiet disable --now $old_resolvconf_unit || :
         rm "$units/$old_resolvconf_unit" "$file"
     elif [ "$method" = plain ] && grep -qsxF "$generated" "$file"; then
-        sed -n "/^$block_begin\$/,/^$block_end\$/p" "$file" | cat - "$state/resolv.conf.before" >"$tmp/edited"
-        put_resolver_file "$file" <"$tmp/edited"
+        if grep -qxF "$block_title" "$file"; then
+            rewrite "$file" with_block "$state/resolv.conf.before"
+        else
+            rewrite "$file" cat "$state/resolv.conf.before"
+        fi
     elif grep -qsxF "$generated" "$file"; then
         rm "$file"
         reload_old_resolver "$method"

@@ -297,19 +297,7 @@ static void start_draining(struct server *s)
     sockets_disown(&s->sockets);
     close(u->on_connect.fd); /* releases the socket name for the new process */
     u->on_connect.fd = -1;
-    for (unsigned i = 0; i < s->n_workers; i++)
-        worker_drain(s->nameserver->workers[i]);
-}
-
-/* Returns the shutdown stage of the least advanced worker. */
-static enum worker_stage workers_stage(const struct server *s)
-{
-    enum worker_stage least = WORKER_DONE;
-    for (unsigned i = 0; i < s->n_workers; i++) {
-        enum worker_stage stage = worker_stage(s->nameserver->workers[i]);
-        least = MIN(least, stage);
-    }
-    return least;
+    nameserver_drain(s->nameserver, DRAIN_TO_SUCCESSOR);
 }
 
 /* Once no worker of this process reads queries, lets the new process accept requests and tells the modules to finish
@@ -317,7 +305,7 @@ static enum worker_stage workers_stage(const struct server *s)
 static void finish_when_workers_stop(struct server *s)
 {
     struct outgoing_upgrade *u = &s->upgrade_out;
-    if (workers_stage(s) >= WORKER_DRAINING) {
+    if (nameserver_stage(s->nameserver) >= WORKER_DRAINING) {
         set_stage(s, HANDOVER_FINISHING);
         handover_send_text(u->fd, HANDOVER_STOPPED);
         modules_emit(&s->modules, MODULE_FINISH);
@@ -330,7 +318,7 @@ static void finish_when_workers_stop(struct server *s)
 static void exit_when_finished(struct server *s)
 {
     struct module_status status = modules_status(&s->modules);
-    bool is_done = workers_stage(s) == WORKER_DONE && !status.has_connections && !status.is_leaving;
+    bool is_done = nameserver_stage(s->nameserver) == WORKER_DONE && !status.has_connections && !status.is_leaving;
     if (is_done || s->time->mono_ms >= s->upgrade_out.deadline_ms)
         server_shut_down(s, STOP_REPLACED);
 }

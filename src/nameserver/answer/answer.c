@@ -483,9 +483,20 @@ __attribute__((noinline)) static void check_subnet(const struct snapshot *snap, 
     q->extras &= (uint8_t)~QUERY_SUBNET;
 }
 
+/* Omits the server cookie unless it serves a purpose. A client that has received one rejects responses without (RFC
+ * 7873 section 5.3), and c-ares thus loses those that Docker's resolver gives itself. */
+__attribute__((noinline)) static void check_cookie(struct answer_item *item, struct parsed_query *q)
+{
+    bool has_server_cookie = q->cookie_len != COOKIE_CLIENT_LEN;
+    if (!item->is_unverified && !has_server_cookie)
+        item->client.cookies = NULL;
+    if (item->client.cookies == NULL)
+        q->extras &= (uint8_t)~QUERY_COOKIE;
+}
+
 /* Parses a query and sets p->kind to the way in which it is answered. For PENDING_NAME, also hashes its name. Charges
  * the query of an unverified client to the response rate limit. */
-static void parse_item(const struct answer_batch *b, const struct answer_item *item, struct pending *p, uint64_t key)
+static void parse_item(const struct answer_batch *b, struct answer_item *item, struct pending *p, uint64_t key)
 {
     p->kind = PENDING_DROP;
     p->sel.tmpl = NULL;
@@ -493,8 +504,8 @@ static void parse_item(const struct answer_batch *b, const struct answer_item *i
         return;
     p->kind = PENDING_SPECIAL;
     query_parse(&p->q, item->packet, item->len, item->cap);
-    if (p->q.extras != 0 && item->client.cookies == NULL)
-        p->q.extras &= (uint8_t)~QUERY_COOKIE;
+    if ((p->q.extras & QUERY_COOKIE) != 0)
+        check_cookie(item, &p->q);
     if ((p->q.extras & QUERY_SUBNET) != 0)
         check_subnet(b->resp.snapshot, item, &p->q);
     if (item->is_unverified) {

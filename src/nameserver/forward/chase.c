@@ -243,12 +243,6 @@ static size_t consume_response(struct forward *f, struct forward_waiter *w, cons
                                const uint8_t *packet, size_t len)
 {
     struct forward_chase *chase = chase_of(f, w);
-    bool is_edns_rejected = route != NULL && dns_rcode(packet) == DNS_FORMERR && forward_query_has_opt(&chase->step);
-    if (is_edns_rejected) { /* Repeat the step without EDNS (RFC 6891 section 7). */
-        forward_query_remove_opt(&chase->step);
-        return 0;
-    }
-
     struct step_result result = {.packet = packet, .len = len};
     read_result(f, chase, route, &result);
     if (w->may_recurse && (result.chain.is_partial || result.is_referral)) {

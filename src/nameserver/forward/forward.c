@@ -64,7 +64,7 @@ static bool displace_waiter(struct forward *f, const struct forward_shares *shar
 struct forward_waiter *forward_waiter_new(struct forward *f, const struct forward_shares *shares, uint64_t now_ms)
 {
     uint32_t n_free = f->n_waiters - f->n_busy;
-    if (n_free == 0)
+    if (n_free == 0 || f->is_closed)
         return NULL;
     bool has_room = f->usage[shares->bucket] < n_free && n_free > f->n_waiters / RESERVE_DIVISOR;
     if (!has_room && !displace_waiter(f, shares, now_ms))
@@ -147,7 +147,7 @@ static void inflight_begin(struct forward *f, struct forward_inflight *inflight,
     inflight->query.is_live = route != NULL && route->is_live;
     inflight->servers = inflight->untried = forward_eligible_servers(f, &inflight->query, route);
     inflight->n_attempts = inflight->round = 0;
-    inflight->force_tcp = false;
+    inflight->force_tcp = inflight->omits_opt = false;
     inflight->seed = 0;
     if (f->options.has_random_case)
         inflight->seed = forward_random(f) | 1; /* Never 0. */
@@ -227,7 +227,7 @@ uint8_t *forward_waiter_adapt(struct forward *f, const struct forward_waiter *w,
     if (w->wants_nsid)
         *len = forward_add_nsid(f, packet, *len, w->limit);
     if (w->has_cookie)
-        *len = forward_add_option(packet, *len, sizeof(f->copy), w->cookie, sizeof(w->cookie));
+        *len = forward_add_cookie(packet, *len, w->limit, w->cookie);
     forward_case_restore(&w->name_case, q, packet);
     forward_set_recursion_flags(packet, w->flags);
     wire_put16(packet, w->id);
@@ -338,7 +338,9 @@ void forward_fail(struct forward *f, struct forward_inflight *inflight, int ede,
 {
     struct forward_cached cached;
     counter_add(&f->counters.failed, 1);
-    if (!forward_inflight_is_flushed(f, inflight))
+    /* A network error costs no upstream anything and may end at any moment, as it does during a boot. */
+    bool is_worth_caching = ede != EDE_NETWORK_ERROR || forward_cache_has_stale(f->cache, &inflight->query, now_ms);
+    if (is_worth_caching && !forward_inflight_is_flushed(f, inflight))
         forward_cache_failed(f->cache, &inflight->query, DNS_SERVFAIL, now_ms);
     size_t stale_len = forward_cache_get(f->cache, &inflight->query, now_ms, f->scratch, sizeof(f->scratch), &cached);
     inflight->is_stale = stale_len > 0;
@@ -506,6 +508,11 @@ static void upstreams_reset(struct forward *f)
         if (forward_server_is_public(&f->options.table.servers[i]))
             f->public_servers |= forward_server_bit(i);
     }
+}
+
+void forward_close(struct forward *f)
+{
+    f->is_closed = true;
 }
 
 bool forward_is_idle(const struct forward *f)

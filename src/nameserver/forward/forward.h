@@ -145,6 +145,8 @@ void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms);
 void forward_tick(struct forward *f, uint64_t now_ms);
 /* Returns when forward_tick next has work: 0 for immediately, or UINT64_MAX if no timer is armed. */
 uint64_t forward_next_ms(const struct forward *f);
+/* From now on, a query that would have to wait gets SERVFAIL, so that its client turns to another server. */
+void forward_close(struct forward *f);
 bool forward_is_idle(const struct forward *f); /* True if no client is waiting for a response. */
 
 /* Returns the forwarder's live counters. Safe to call from any thread. */

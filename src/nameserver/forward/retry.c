@@ -206,6 +206,11 @@ static bool send_attempt(struct forward *f, struct forward_inflight *inflight, u
     struct forward_query scratch;
     const struct forward_query *query = query_sent(inflight, &scratch);
     uint8_t bytes[FORWARD_QUERY_MAX];
+    if (inflight->omits_opt) {
+        scratch = *query;
+        forward_query_remove_opt(&scratch);
+        query = &scratch;
+    }
     forward_query_mix_case(query, inflight->seed, bytes);
     wire_put16(bytes, id);
     f->callbacks.send(f->callbacks.arg, sock, bytes, query->len);
@@ -575,6 +580,11 @@ static void handle_usable(struct forward *f, struct forward_inflight *inflight, 
 static void handle_error(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
                          size_t len, uint64_t now_ms)
 {
+    bool has_opt = forward_query_has_opt(&inflight->query) && !inflight->omits_opt;
+    if (dns_rcode(packet) == DNS_FORMERR && has_opt) { /* The upstream lacks EDNS (RFC 6891 section 7). */
+        inflight->omits_opt = true;
+        send_attempt(f, inflight, server, now_ms);
+    }
     suspect_loop(f, inflight, now_ms);
     if (has_unexpired_attempt(inflight))
         return;

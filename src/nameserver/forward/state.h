@@ -145,6 +145,7 @@ struct forward_inflight {
     bool is_background; /* A background query, which continues without waiters. */
     bool is_stale;      /* The upstreams failed, and the result is an expired cache entry. */
     bool force_tcp;     /* Spoofing is suspected, so use TCP even for UDP clients. */
+    bool omits_opt;     /* An upstream has rejected EDNS. */
     uint16_t held_len;
     uint8_t *held; /* A spare's negative response (allocated), used if the preferred upstreams fail; or NULL. */
     struct forward_attempt attempts[FORWARD_OPEN_MAX];
@@ -200,6 +201,7 @@ struct forward {
     struct list displaced; /* Waiters that have given way to others, and get SERVFAIL at the next tick. */
     bool has_clusters;     /* At least one route leads to a remote cluster. */
     bool has_live_routes;
+    bool is_closed;                            /* See forward_close. */
     _Atomic uint32_t loops;                    /* Bit i is set if upstream i forwards queries back to this server. */
     _Atomic uint32_t usable;                   /* Bit i is set if upstream i has ever returned a usable response. */
     _Atomic uint32_t replaceable;              /* Bit i is set if upstream i is a default upstream with a fallback. */

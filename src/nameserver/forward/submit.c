@@ -358,7 +358,7 @@ static size_t add_options(const struct forward *f, const struct submission *s, s
         return len;
     uint8_t cookie[COOKIE_OPTION_LEN];
     cookie_write_option(&req->address, s->q.cookie, cookie);
-    return forward_add_option(req->packet, len, req->cap, cookie, sizeof(cookie));
+    return forward_add_cookie(req->packet, len, response_limit(req, &s->q), cookie);
 }
 
 size_t forward_submit(struct forward *f, const struct forward_request *req, uint64_t now_ms, uint32_t *waiter)

@@ -38,17 +38,21 @@ struct dns_name forward_query_copy_name(const struct forward_query *q)
     return name;
 }
 
-void forward_query_add_opt(struct forward_query *q)
+/* Appends an empty OPT record to a message of `len` bytes, and returns the new length. */
+static size_t append_opt(uint8_t *packet, size_t len)
 {
-    if (forward_query_has_opt(q))
-        return;
-    uint8_t *opt = q->bytes + q->end;
-    uint8_t *fixed = opt + 1; /* The owner is the root. */
-    memset(opt, 0, DNS_OPT_LEN);
+    uint8_t *fixed = packet + len + 1; /* The owner is the root. */
+    memset(packet + len, 0, DNS_OPT_LEN);
     wire_put16(fixed, DNS_OPT);
     wire_put16(fixed + DNS_RR_CLASS_AT, DNS_UDP_MAX);
-    wire_put16(q->bytes + DNS_ARCOUNT_AT, 1);
-    q->len += DNS_OPT_LEN;
+    wire_put16(packet + DNS_ARCOUNT_AT, (uint16_t)(dns_additional_count(packet) + 1));
+    return len + DNS_OPT_LEN;
+}
+
+void forward_query_add_opt(struct forward_query *q)
+{
+    if (!forward_query_has_opt(q))
+        q->len = (uint16_t)append_opt(q->bytes, q->len);
 }
 
 void forward_query_remove_opt(struct forward_query *q)
@@ -246,6 +250,26 @@ size_t forward_add_option(uint8_t *packet, size_t len, size_t cap, const uint8_t
     wire_put16(rdlength, (uint16_t)(wire_get16(rdlength) + option_len));
     memcpy(packet + len, option, option_len);
     return len + option_len;
+}
+
+static bool lacks_opt(const uint8_t *packet, size_t len)
+{
+    const uint8_t *rdata;
+    struct wire_reader r = wire_reader(packet + DNS_HEADER_LEN, len - DNS_HEADER_LEN);
+    take_records(&r, 0);
+    for (uint32_t i = 0; i < dns_record_count(packet); i++) {
+        const uint8_t *fixed = wire_take_record(&r, &rdata);
+        if (fixed == NULL || wire_get16(fixed) == DNS_OPT)
+            return false;
+    }
+    return r.at == r.end;
+}
+
+size_t forward_add_cookie(uint8_t *packet, size_t len, size_t limit, const uint8_t option[COOKIE_OPTION_LEN])
+{
+    if (len + DNS_OPT_LEN <= limit && lacks_opt(packet, len))
+        len = append_opt(packet, len);
+    return forward_add_option(packet, len, limit + COOKIE_OPTION_LEN, option, COOKIE_OPTION_LEN);
 }
 
 /* Returns how long the denial with this SOA may be cached at most (RFC 2308 section 5), or 0 if the RDATA is too short.

@@ -9,6 +9,7 @@
 #include "base/buf.h"
 #include "base/io/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/must.h"
 #include "platform/net/hostnet/clients.h"
 #include "platform/sys/random.h"
@@ -252,6 +253,20 @@ int nameserver_module_start(struct nameserver *n, const struct nameserver_module
     if (n->workers == NULL)
         return ERR_NOMEM;
     return start_workers(n, e);
+}
+
+void nameserver_drain(struct nameserver *n, enum worker_drain drain)
+{
+    for (unsigned i = 0; i < n->n_workers; i++)
+        worker_drain(n->workers[i], drain);
+}
+
+enum worker_stage nameserver_stage(const struct nameserver *n)
+{
+    enum worker_stage least = WORKER_DONE;
+    for (unsigned i = 0; i < n->n_workers; i++)
+        least = MIN(least, worker_stage(n->workers[i]));
+    return least;
 }
 
 static void reloaded(void *self, const struct module_settings *settings)

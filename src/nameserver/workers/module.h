@@ -46,4 +46,7 @@ struct nameserver {
     uint64_t stalled_since_ms;           /* Start of the publishing stall that was logged, or 0. */
 };
 
+void nameserver_drain(struct nameserver *n, enum worker_drain drain); /* Calls worker_drain for all workers. */
+enum worker_stage nameserver_stage(const struct nameserver *n);       /* Returns that of the least advanced worker. */
+
 #endif

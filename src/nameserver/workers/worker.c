@@ -43,8 +43,10 @@ struct worker {
     struct udp **udp; /* Array of n_udp sockets. */
     size_t n_udp;
     struct tcp *tcp;
-    pthread_mutex_t mutex; /* Protects the four flags below and `next`. */
-    bool is_stopping, has_next, is_drain_requested, is_flush_requested;
+    enum worker_drain drain;
+    pthread_mutex_t mutex; /* Protects the requests in the next two lines, and `next`. */
+    enum worker_drain requested_drain;
+    bool is_stopping, has_next, is_flush_requested;
     atomic_bool
         is_flushing; /* The next two members belong to the worker while this is set, else to the control thread. */
     struct dns_name flush_domain;
@@ -90,13 +92,17 @@ static void enter_stage(struct worker *w, enum worker_stage stage)
     w->wake(w->wake_arg);
 }
 
-/* Begins a graceful shutdown: stops reading UDP queries and accepting connections, and lets on_prepare detect when the
- * pending work is done. */
-static void start_draining(struct worker *w)
+/* Begins a graceful shutdown, and lets on_prepare detect when the pending work is done. */
+static void start_draining(struct worker *w, enum worker_drain drain)
 {
-    for (size_t i = 0; i < w->n_udp; i++)
-        udp_stop(w->udp[i]);
-    tcp_drain(w->tcp);
+    w->drain = drain;
+    if (drain == DRAIN_TO_CLOSE) {
+        forwarder_close(w->forwarder);
+    } else {
+        for (size_t i = 0; i < w->n_udp; i++)
+            udp_stop(w->udp[i]);
+        tcp_drain(w->tcp);
+    }
     ev_prepare_start(w->loop, &w->prepare);
     enter_stage(w, WORKER_DRAINING);
 }
@@ -121,7 +127,7 @@ static void on_message(struct ev_loop *loop, struct ev_async *async, int events)
     pthread_mutex_lock(&w->mutex);
     bool has_next = w->has_next;
     bool is_stopping = w->is_stopping;
-    bool should_drain = w->is_drain_requested && worker_stage(w) == WORKER_SERVING;
+    enum worker_drain drain = w->requested_drain;
     bool should_flush = w->is_flush_requested;
     w->is_flush_requested = false;
     if (has_next) {
@@ -137,17 +143,18 @@ static void on_message(struct ev_loop *loop, struct ev_async *async, int events)
         forwarder_flush_begin(w->forwarder, &w->flush_domain);
         on_flush_step(loop, &w->flush_step, EV_TIMER);
     }
-    if (should_drain)
-        start_draining(w);
+    if (drain != DRAIN_NONE && w->drain == DRAIN_NONE)
+        start_draining(w, drain);
     if (is_stopping)
         ev_break(loop, EVBREAK_ALL);
 }
 
-/* Reports WORKER_DONE once a draining worker has no connections and no forwarded queries left. */
+/* Reports WORKER_DONE once a draining worker has no work left. */
 static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int events)
 {
     struct worker *w = prepare->data;
-    if (worker_stage(w) == WORKER_DRAINING && tcp_is_drained(w->tcp) && forward_is_idle(forwarder_state(w->forwarder)))
+    bool awaits_connections = w->drain == DRAIN_TO_SUCCESSOR && !tcp_is_drained(w->tcp);
+    if (worker_stage(w) == WORKER_DRAINING && !awaits_connections && forward_is_idle(forwarder_state(w->forwarder)))
         enter_stage(w, WORKER_DONE);
 }
 
@@ -320,10 +327,10 @@ uint64_t worker_flushed_responses(const struct worker *w)
     return w->n_flushed;
 }
 
-void worker_drain(struct worker *w)
+void worker_drain(struct worker *w, enum worker_drain drain)
 {
     pthread_mutex_lock(&w->mutex);
-    w->is_drain_requested = true;
+    w->requested_drain = drain;
     pthread_mutex_unlock(&w->mutex);
     ev_async_send(w->loop, &w->message);
 }

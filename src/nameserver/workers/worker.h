@@ -52,8 +52,14 @@ void worker_flush(struct worker *w, const struct dns_name *domain);
 bool worker_is_flushing(const struct worker *w); /* Control thread only. */
 /* Returns the number of responses that the latest flush has removed. It must be complete. Control thread only. */
 uint64_t worker_flushed_responses(const struct worker *w);
-/* Makes the worker stop taking queries and finish pending ones. It calls `wake` at each new stage. Thread-safe. */
-void worker_drain(struct worker *w);
+enum worker_drain {
+    DRAIN_NONE,
+    DRAIN_TO_SUCCESSOR, /* In an upgrade: it reads no more queries, and also waits for its TCP connections. */
+    DRAIN_TO_QUEUE,     /* It reads no more queries, because they can wait in sockets that outlive the process. */
+    DRAIN_TO_CLOSE,     /* Nobody else would read the queries, so it answers those that need not wait. */
+};
+/* Makes the worker finish its pending queries. It calls `wake` at each new stage. Thread-safe. */
+void worker_drain(struct worker *w, enum worker_drain drain);
 enum worker_stage { WORKER_SERVING, WORKER_DRAINING, WORKER_DONE };
 enum worker_stage worker_stage(const struct worker *w); /* Returns the shutdown progress. Thread-safe. */
 /* Stops the thread, if running, and frees the worker. The caller must not be in an RCU read section. */

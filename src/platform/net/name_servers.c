@@ -5,12 +5,14 @@
 #include "platform/net/name_servers.h"
 
 #include <arpa/inet.h>
+#include <errno.h>
 #include <fnmatch.h>
 #include <glob.h>
 #include <limits.h>
 #include <net/if.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/array.h"
 #include "base/text/ascii.h"
@@ -54,6 +56,41 @@ void name_servers_print(struct buf *out, const char *keyword, const struct serve
     }
 }
 
+/* Writes the socket address of a server, and returns its length. */
+static socklen_t server_sockaddr(const struct forward_server *s, struct sockaddr_storage *out)
+{
+    memset(out, 0, sizeof(*out));
+    if (s->is_v6) {
+        struct sockaddr_in6 *a = (struct sockaddr_in6 *)out;
+        a->sin6_family = AF_INET6;
+        a->sin6_port = htons(s->port);
+        a->sin6_scope_id = s->scope;
+        memcpy(&a->sin6_addr, s->address, 16);
+        return sizeof(*a);
+    }
+    struct sockaddr_in *a = (struct sockaddr_in *)out;
+    a->sin_family = AF_INET;
+    a->sin_port = htons(s->port);
+    memcpy(&a->sin_addr, s->address, 4);
+    return sizeof(*a);
+}
+
+int name_server_connect(const struct forward_server *server, int type)
+{
+    struct sockaddr_storage address;
+    socklen_t len = server_sockaddr(server, &address);
+    int fd = socket(address.ss_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd < 0)
+        return -1;
+    int rc = connect(fd, (struct sockaddr *)&address, len);
+    if (rc == 0 || errno == EINPROGRESS)
+        return fd;
+    int error = errno;
+    close(fd);
+    errno = error;
+    return -1;
+}
+
 /* Passes each line of a file to `each`. Returns 0 or ERR_IO. */
 static int read_lines(const char *path, void (*each)(char *line, void *arg), void *arg)
 {
@@ -72,21 +109,37 @@ static int read_lines(const char *path, void (*each)(char *line, void *arg), voi
 
 /* ── resolv.conf ── */
 
-static void on_resolv_conf_line(char *line, void *conf)
+struct marked_resolv_conf {
+    struct resolv_conf active, own;
+};
+
+static void on_marked_line(char *line, void *arg)
 {
-    resolv_conf_read_line(line, conf);
+    struct marked_resolv_conf *conf = arg;
+    if (ascii_has_prefix(line, RESOLV_OWN_SERVER_MARK))
+        resolv_conf_read_line(line + strlen(RESOLV_OWN_SERVER_MARK), &conf->own);
+    else
+        resolv_conf_read_line(line, &conf->active);
 }
 
 /* Returns 0, or ERR_IO without changing `out`. The default server of glibc, 127.0.0.1, is not applied, because it is
  * usually this server. */
 static int read_resolv_conf(const char *path, struct server_list *out)
 {
-    struct resolv_conf conf = {.n_servers = 0};
-    if (read_lines(path, on_resolv_conf_line, &conf) != 0)
+    struct marked_resolv_conf conf = {.active.n_servers = 0};
+    if (read_lines(path, on_marked_line, &conf) != 0)
         return ERR_IO;
+    if (conf.active.is_from_networkmanager) /* It has stopped updating the file, so only its records are current. */
+        conf.own.n_servers = 0;
     out->n = 0;
-    for (size_t i = 0; i < conf.n_servers; i++)
-        name_servers_add(out, conf.servers[i]);
+    for (size_t i = 0; i < conf.active.n_servers; i++) {
+        if (conf.own.n_servers == 0 || !resolv_conf_is_local_resolver(&conf.active.addresses[i])) {
+            name_servers_add(out, conf.active.servers[i]);
+            continue;
+        }
+        for (size_t k = 0; k < conf.own.n_servers; k++)
+            name_servers_add(out, conf.own.servers[k]);
+    }
     return 0;
 }
 
@@ -110,12 +163,12 @@ int name_servers_read(const char *path, struct server_list *out)
 
 void name_servers_read_search(const char *path, struct search_list *out)
 {
-    struct resolv_conf conf = {.n_servers = 0};
+    struct marked_resolv_conf conf = {.active.n_servers = 0};
     memset(out, 0, sizeof(*out));
-    if (read_lines(path, on_resolv_conf_line, &conf) != 0)
+    if (read_lines(path, on_marked_line, &conf) != 0)
         return;
     char *rest = NULL;
-    const char *word = strtok_r(conf.search, " ", &rest);
+    const char *word = strtok_r(conf.active.search, " ", &rest);
     while (word != NULL && out->n < SEARCH_DOMAINS_MAX) {
         struct dns_name domain;
         if (dns_name_parse(word, &domain, NULL) == 0 && domain.len > 1) {

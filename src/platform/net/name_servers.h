@@ -8,11 +8,12 @@
 #include "base/err.h"
 #include "dns/upstream.h"
 
+#define SYSTEM_RESOLV_CONF    "/etc/resolv.conf"
 #define NAME_SERVERS_PATH_MAX 128
 
 /* Reads the name servers of a resolv.conf(5) file, in order, and skips invalid lines as libc does. If the only server
- * is systemd-resolved, reads its upstreams instead. Returns 0, or ERR_IO and an empty list if the file is
- * unreadable. */
+ * is systemd-resolved, reads its upstreams instead. The host's own servers, if the file has them as marked comments,
+ * take the place of the local resolver. Returns 0, or ERR_IO and an empty list if the file is unreadable. */
 int name_servers_read(const char *path, struct server_list *out) MUST_CHECK;
 /* Reads the first valid search domains of such a file, except the root. The list is empty if it is unreadable. */
 void name_servers_read_search(const char *path, struct search_list *out);
@@ -21,6 +22,10 @@ void name_servers_read_search(const char *path, struct search_list *out);
 void name_servers_add(struct server_list *list, const char *text);
 /* Appends a line with `keyword` and the address for each server. */
 void name_servers_print(struct buf *out, const char *keyword, const struct server_list *list);
+
+/* Returns a non-blocking socket of `type`, SOCK_DGRAM or SOCK_STREAM, that is connected or connecting to the server, or
+ * -1 with errno set. */
+int name_server_connect(const struct forward_server *server, int type);
 
 struct name_servers_record {
     struct server_list list;

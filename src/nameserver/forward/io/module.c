@@ -91,12 +91,16 @@ static const char *sole_default_file(const struct config_forward *root)
 }
 
 /* Adds the chosen default upstreams and the spares to the current section, and the fallback only to the table. Returns
- * the bit mask of the fallback. */
+ * the bit mask of the fallback. A spare on this host goes first, so that its zones and routes apply as they change. */
 static uint32_t add_defaults(struct route_builder *builder)
 {
     const struct defaults_choice *choice = &builder->forwarding->sources.choice;
+    const struct server_list *spares = &builder->forwarding->sources.spares;
+    for (const struct forward_server *s = spares->servers; s < spares->servers + spares->n; s++)
+        if (hostnet_has_address(builder->forwarding->deps.hostnet, s->is_v6, s->address))
+            add_server(builder, s, false);
     add_list(builder, &choice->upstreams);
-    add_list(builder, &builder->forwarding->sources.spares);
+    add_list(builder, spares);
     uint32_t upstreams = builder->servers;
     add_list(builder, &choice->fallback);
     uint32_t fallback = builder->servers & ~upstreams;

@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 #include "base/array.h"
-#include "nameserver/forward/io/transport.h"
 #include "platform/net/hostnet/kernel.h"
+#include "platform/net/name_servers.h"
 
 #define LOOPBACK_NET 127 /* The first byte of an IPv4 loopback address. */
 
@@ -73,7 +73,7 @@ bool upstream_is_closed_here(const struct hostnet *h, const struct forward_serve
 {
     if (!is_loopback(server) && !hostnet_has_address(h, server->is_v6, server->address))
         return false;
-    int fd = forward_server_connect(server, SOCK_DGRAM);
+    int fd = name_server_connect(server, SOCK_DGRAM);
     if (fd < 0) /* These errors mean that IPv6 is disabled. */
         return errno == EAFNOSUPPORT || errno == EADDRNOTAVAIL || errno == ENETUNREACH;
     static const char query[] = "\0\0\0\0\0\1\0\0\0\0\0\0\11localhost\0\0\1\0\1"; /* localhost IN A, without RD */

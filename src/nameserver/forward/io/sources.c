@@ -8,6 +8,7 @@
 #include "base/buf.h"
 #include "base/log.h"
 #include "base/text/cstr.h"
+#include "dns/resolv_conf.h"
 #include "nameserver/forward/io/defaults_file.h"
 #include "nameserver/forward/io/reach.h"
 #include "nameserver/forward/options.h"
@@ -38,11 +39,14 @@ bool upstream_is_this_server(const struct upstream_sources *s, const struct forw
     return false;
 }
 
-/* Returns true if the server is not one of the host's own, but this server or a spare that is listed with it. */
+/* Returns true if the server is not one of the host's own, but this server, the local resolver, which forwards to this
+ * server, or a spare. */
 static bool is_this_server(void *sources, const struct forward_server *server)
 {
     const struct upstream_sources *s = sources;
-    return upstream_is_this_server(s, server) || server_list_has(&s->spares, server);
+    if (upstream_is_this_server(s, server) || resolv_conf_is_local_resolver(server))
+        return true;
+    return server_list_has(&s->spares, server);
 }
 
 static bool has_address(void *sources, const struct forward_server *address)

@@ -10,8 +10,6 @@
 #include "platform/net/name_servers.h"
 #include "platform/net/sockets.h"
 
-#define SYSTEM_RESOLV_CONF "/etc/resolv.conf"
-
 struct upstream_sources { /* The caller zeroes it, and sets the first three members. */
     const struct sockets *sockets;
     const struct hostnet *hostnet;

@@ -27,6 +27,7 @@
 #include "dns/wire.h"
 #include "nameserver/forward/wire.h"
 #include "platform/net/acl.h"
+#include "platform/net/name_servers.h"
 #include "platform/net/sockopt.h"
 
 #define PREFIX_LEN    2 /* Bytes of the length that precedes a message over TCP. */
@@ -91,41 +92,6 @@ static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
 }
 
 /* ── sockets ── */
-
-/* Writes the socket address of a server, and returns its length. */
-static socklen_t server_sockaddr(const struct forward_server *s, struct sockaddr_storage *out)
-{
-    memset(out, 0, sizeof(*out));
-    if (s->is_v6) {
-        struct sockaddr_in6 *a = (struct sockaddr_in6 *)out;
-        a->sin6_family = AF_INET6;
-        a->sin6_port = htons(s->port);
-        a->sin6_scope_id = s->scope;
-        memcpy(&a->sin6_addr, s->address, 16);
-        return sizeof(*a);
-    }
-    struct sockaddr_in *a = (struct sockaddr_in *)out;
-    a->sin_family = AF_INET;
-    a->sin_port = htons(s->port);
-    memcpy(&a->sin_addr, s->address, 4);
-    return sizeof(*a);
-}
-
-int forward_server_connect(const struct forward_server *server, int type)
-{
-    struct sockaddr_storage address;
-    socklen_t len = server_sockaddr(server, &address);
-    int fd = socket(address.ss_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd < 0)
-        return -1;
-    int rc = connect(fd, (struct sockaddr *)&address, len);
-    if (rc == 0 || errno == EINPROGRESS)
-        return fd;
-    int error = errno;
-    close(fd);
-    errno = error;
-    return -1;
-}
 
 /* Called when a UDP socket to an upstream is readable, or a send on it has failed. Passes a batch of packets, and any
  * socket error, to the forwarder. */
@@ -250,7 +216,7 @@ static bool on_open(void *arg, uint32_t sock, const struct forward_server *to, b
 {
     struct forwarder *f = arg;
     struct upstream_socket *slot = &f->sockets[sock];
-    int fd = forward_server_connect(to, is_tcp ? SOCK_STREAM : SOCK_DGRAM);
+    int fd = name_server_connect(to, is_tcp ? SOCK_STREAM : SOCK_DGRAM);
     if (fd < 0)
         return false;
     if (is_tcp) {
@@ -506,6 +472,11 @@ void forwarder_configure(struct forwarder *f, const struct forward_options *o)
 {
     forward_configure(f->state, o, clock_mono_ms());
     arm_timer(f);
+}
+
+void forwarder_close(struct forwarder *f)
+{
+    forward_close(f->state);
 }
 
 void forwarder_flush_begin(struct forwarder *f, const struct dns_name *domain)

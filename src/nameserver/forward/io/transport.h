@@ -29,6 +29,7 @@ int forwarder_new(struct ev_loop *loop, struct answer_reader *reader, struct que
 void forwarder_free(struct forwarder *f); /* No TCP client may still be waiting. Accepts NULL. */
 /* Applies new options; see forward_configure. */
 void forwarder_configure(struct forwarder *f, const struct forward_options *o);
+void forwarder_close(struct forwarder *f); /* See forward_close. */
 /* Flush the cache in steps; see forward_flush_begin and forward_flush_step. */
 void forwarder_flush_begin(struct forwarder *f, const struct dns_name *domain);
 bool forwarder_flush_step(struct forwarder *f, uint64_t *n_removed);
@@ -47,9 +48,5 @@ void forwarder_client_cancel(struct forwarder *f, struct forwarder_client *c);
 
 /* Returns the forwarding state, for reading its counters and upstream health. Safe to call from any thread. */
 const struct forward *forwarder_state(const struct forwarder *f);
-
-/* Returns a non-blocking socket of `type`, SOCK_DGRAM or SOCK_STREAM, that is connected or connecting to the server, or
- * -1 with errno set. */
-int forward_server_connect(const struct forward_server *server, int type);
 
 #endif

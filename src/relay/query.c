@@ -1,0 +1,191 @@
+#include "config.h" /* _GNU_SOURCE */
+
+#include "relay/query.h"
+
+#include <fcntl.h>
+#include <poll.h>
+#include <string.h>
+#include <sys/socket.h>
+#include <sys/time.h>
+#include <unistd.h>
+
+#include "base/text/number.h"
+#include "dns/resolv_conf.h"
+#include "nameserver/forward/wire.h"
+#include "platform/net/name_servers.h"
+#include "platform/sys/random.h"
+
+#define SERVER_DELAY_MS 200  /* The rollcall servers are equals, and answer from memory. */
+#define OWN_DELAY_MS    1000 /* The host's later name servers may not know its internal names. */
+#define TIMEOUT_MS      4000
+
+/* ── messages ── */
+
+/* Makes the socket block for a limited time. */
+static void limit_waits(int fd, int timeout_ms)
+{
+    const struct timeval limit = {.tv_sec = timeout_ms / 1000, .tv_usec = timeout_ms % 1000 * 1000};
+    (void)fcntl(fd, F_SETFL, 0);
+    (void)setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof(limit));
+    (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
+}
+
+bool message_send(int fd, bool is_tcp, const struct message *m)
+{
+    uint8_t prefix[2];
+    wire_put16(prefix, (uint16_t)m->len);
+    limit_waits(fd, OWN_DELAY_MS); /* This includes the handshake. */
+    if (is_tcp && send(fd, prefix, sizeof(prefix), MSG_MORE | MSG_NOSIGNAL) != sizeof(prefix))
+        return false;
+    return send(fd, m->bytes, m->len, MSG_NOSIGNAL) == (ssize_t)m->len;
+}
+
+bool message_receive(int fd, bool is_tcp, struct message *out)
+{
+    uint8_t prefix[2];
+    limit_waits(fd, TIMEOUT_MS);
+    if (is_tcp && recv(fd, prefix, sizeof(prefix), MSG_WAITALL) != sizeof(prefix))
+        return false;
+    size_t wanted = is_tcp ? wire_get16(prefix) : sizeof(out->bytes);
+    ssize_t len = recv(fd, out->bytes, wanted, MSG_WAITALL);
+    out->len = (size_t)len;
+    return len >= DNS_HEADER_LEN && (!is_tcp || out->len == wanted);
+}
+
+/* ── upstreams ── */
+
+/* Reads the rollcall servers, and returns true if the name is in one of their domains. */
+static bool read_routes(const struct dns_name *name, struct server_list *servers)
+{
+    bool is_routed = false;
+    char line[2 * DNS_NAME_MAX], text[DNS_NAME_MAX + 1], port[sizeof("65535")];
+    FILE *f = fopen(RELAY_ROUTES, "re");
+    if (f == NULL)
+        return false;
+    while (fgets(line, sizeof(line), f) != NULL) {
+        struct forward_server server;
+        struct dns_name domain;
+        if (sscanf(line, "server %255s %5s", text, port) == 2 && resolv_conf_parse_server(text, &server)) {
+            server.port = (uint16_t)number_or(port, UINT16_MAX, server.port);
+            server_list_add(servers, &server);
+        } else if (sscanf(line, "domain %255s", text) == 1 && dns_name_parse(text, &domain, NULL) == 0) {
+            is_routed |= dns_name_is_under(name, &domain);
+        }
+    }
+    fclose(f);
+    return is_routed;
+}
+
+static bool is_local_resolver(void *arg, const struct forward_server *server)
+{
+    return resolv_conf_is_local_resolver(server);
+}
+
+static bool has_any_address(void *arg, const struct forward_server *address)
+{
+    return true; /* The latest DHCP lease counts. */
+}
+
+/* Appends the host's own name servers: those of resolv.conf, and then those that its network software has on record. */
+static void add_own_servers(struct server_list *out)
+{
+    struct server_list listed;
+    if (name_servers_read(SYSTEM_RESOLV_CONF, &listed) == 0)
+        for (size_t i = 0; i < listed.n; i++)
+            if (!resolv_conf_is_local_resolver(&listed.servers[i]))
+                server_list_add(out, &listed.servers[i]);
+    const struct name_servers_host host = {
+        .root = "", .is_this_server = is_local_resolver, .has_address = has_any_address};
+    struct name_servers_records records;
+    name_servers_read_records(&host, &records);
+    server_list_add_all(out, &records.vpn.list);
+    server_list_add_all(out, &records.uplink.list);
+}
+
+/* ── the exchange ── */
+
+struct exchange {
+    struct forward_query query; /* It lacks the client's EDNS options, so no upstream sends a cookie. */
+    struct message sent;        /* The same with a random ID. */
+    struct pollfd sockets[FORWARD_SERVERS_MAX];
+    size_t n_sockets, n_pending;
+    uint16_t rcode; /* For the client, if no upstream succeeds. */
+};
+
+static void ask(struct exchange *x, const struct forward_server *server)
+{
+    int fd = name_server_connect(server, x->query.is_tcp ? SOCK_STREAM : SOCK_DGRAM);
+    if (fd < 0)
+        return;
+    if (!message_send(fd, x->query.is_tcp, &x->sent)) {
+        close(fd);
+        return;
+    }
+    x->sockets[x->n_sockets++] = (struct pollfd){.fd = fd, .events = POLLIN};
+    x->n_pending++;
+}
+
+/* Reads the only message that counts from an upstream, and returns true if it is a usable response. */
+static bool read_response(struct exchange *x, struct pollfd *socket, struct message *out)
+{
+    bool is_received = message_receive(socket->fd, x->query.is_tcp, out);
+    close(socket->fd);
+    socket->fd = -1;
+    x->n_pending--;
+    if (!is_received || wire_get16(out->bytes) != wire_get16(x->sent.bytes))
+        return false;
+    if (dns_rcode(out->bytes) == DNS_FORMERR) /* The client then retries without EDNS. */
+        x->rcode = DNS_FORMERR;
+    return !forward_is_server_error(dns_rcode(out->bytes)) &&
+           forward_match_response(&x->query, 0, out->bytes, out->len);
+}
+
+static bool await_response(struct exchange *x, int timeout_ms, struct message *out)
+{
+    while (x->n_pending > 0 && poll(x->sockets, x->n_sockets, timeout_ms) > 0)
+        for (size_t i = 0; i < x->n_sockets; i++)
+            if (x->sockets[i].revents != 0 && read_response(x, &x->sockets[i], out))
+                return true;
+    return false;
+}
+
+/* Asks one upstream after the other, and takes the first usable response of any. Returns false if there is none. */
+static bool ask_upstreams(struct exchange *x, struct message *out)
+{
+    const struct dns_name name = forward_query_copy_name(&x->query);
+    struct server_list servers = {.n = 0}, upstreams = {.n = 0};
+    bool is_routed = read_routes(&name, &servers);
+    if (!is_routed)
+        add_own_servers(&upstreams);
+    server_list_add_all(&upstreams, &servers);
+    for (size_t i = 0; i < upstreams.n; i++) {
+        ask(x, &upstreams.servers[i]);
+        if (await_response(x, is_routed ? SERVER_DELAY_MS : OWN_DELAY_MS, out))
+            return true;
+    }
+    return await_response(x, TIMEOUT_MS, out);
+}
+
+bool relay_query(const struct message *query, bool is_tcp, struct message *out)
+{
+    struct parsed_query q;
+    query_parse(&q, query->bytes, query->len, sizeof(query->bytes));
+    if (q.is_malformed || q.end == 0 || (q.flags & (DNS_QR | DNS_OPCODE_MASK)) != 0)
+        return false;
+    struct exchange x = {.rcode = DNS_SERVFAIL};
+    forward_query_make(&x.query, &q, query->bytes, is_tcp);
+    x.sent.len = x.query.len;
+    memcpy(x.sent.bytes, x.query.bytes, x.query.len);
+    wire_put16(x.sent.bytes, (uint16_t)random_u64());
+
+    if (!ask_upstreams(&x, out))
+        out->len = forward_write_error(&x.query, x.rcode, FORWARD_NO_EDE, out->bytes);
+    else if (!is_tcp && out->len > query_udp_limit(&q))
+        out->len = forward_write_truncated(&x.query, out->bytes);
+    for (size_t i = 0; i < x.n_sockets; i++)
+        if (x.sockets[i].fd >= 0)
+            close(x.sockets[i].fd);
+    wire_put16(out->bytes, wire_get16(query->bytes));
+    memcpy(out->bytes + DNS_HEADER_LEN, query->bytes + DNS_HEADER_LEN, q.name_len); /* The client's letter case. */
+    return true;
+}

@@ -1,0 +1,29 @@
+/* Relays one query. The calls block, and read the host's files each time, so the relay has no state to go stale. */
+#ifndef RELAY_QUERY_H
+#define RELAY_QUERY_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "dns/proto.h"
+
+/* `rollcall resolver` writes this file, with lines such as "server 10.0.0.1 53" and "domain service.local". It exists
+ * for as long as the local resolver is enabled. */
+#define RELAY_ROUTES ROLLCALL_CONFIG_DIR "/resolver/routes"
+
+struct message {
+    size_t len;
+    uint8_t bytes[DNS_TCP_MAX];
+};
+
+/* These transfer a message on a connected socket, with its length if that is TCP (RFC 1035 section 4.2.2). They return
+ * false after an error or a few seconds. */
+bool message_send(int fd, bool is_tcp, const struct message *m);
+bool message_receive(int fd, bool is_tcp, struct message *out);
+
+/* Gets the response to a client's query from the rollcall servers or the host's own, or else SERVFAIL. Returns false if
+ * the message is not an ordinary query, which then gets no response. */
+bool relay_query(const struct message *query, bool is_tcp, struct message *out);
+
+#endif
