@@ -472,6 +472,14 @@ void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us)
             recall_alert(tracker, event, wall_us);
     }
     recall_crashes(tracker);
+    /* The restart has ended the timing of outages, and a last resort may not change again for a day. */
+    const struct registry *r = tracker->registry;
+    for (const struct service *s = registry_each(r, NULL); s != NULL; s = registry_each(r, s)) {
+        if (s->n_healthy == 0 && service_served_count(s) > 0) {
+            const struct occasion o = occasion_now(tracker, s->name, wall_us);
+            judge_service(tracker, &o);
+        }
+    }
 }
 
 const struct alert_event *alert_latest(const struct alert_tracker *tracker, const char *service, const char *id)
