@@ -18,6 +18,14 @@ static int find_worst(const struct instance_checks *checks)
     return worst;
 }
 
+/* Returns whether the check's own result explains a failure better than the silence of the client does. */
+static bool is_telling(const struct instance_checks *checks, int k)
+{
+    if (k < 0 || checks->states[k].status != CHECK_CRITICAL)
+        return false;
+    return checks->specs[k].is_delegated || checks->states[k].kind == FAILURE_REFUSED;
+}
+
 char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON_MAX])
 {
     char label[CHECK_LABEL_MAX], text[CHECK_OUTPUT_MAX];
@@ -25,7 +33,7 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
     out[0] = '\0';
     bool is_probed = checks != NULL && checks->owner != NULL && spec_is_checked_by_server(checks->owner, NULL);
     bool has_timed_out = checks != NULL && checks->is_overdue && checks->renew_timeout_ms != 0;
-    if (has_timed_out && !is_probed) {
+    if (has_timed_out && !is_probed && !is_telling(checks, worst)) {
         snprintf(out, CHECKS_REASON_MAX, "no renewal for %us", checks->renew_timeout_ms / 1000);
         return out;
     }
@@ -43,11 +51,18 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
     return out;
 }
 
+static bool has_critical_check(const struct instance_checks *checks)
+{
+    int worst = find_worst(checks);
+    return worst >= 0 && checks->states[worst].status == CHECK_CRITICAL;
+}
+
 char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_MAX])
 {
     const struct instance *i = change->u.change.instance;
     bool has_only_remote_checks = i->owner != NULL && instance_n_checks(i) == 0;
-    bool is_from_overlay = finding_rules[i->finding].is_from_silence && !instance_is_overdue(i);
+    bool is_from_overlay = i->overlaid == STATE_CRITICAL || finding_rules[i->finding].is_from_silence;
+    bool is_unexplained = is_from_overlay && !instance_is_overdue(i) && !has_critical_check(i->checks);
     if (change->u.change.reason != NULL)
         snprintf(out, CHECKS_REASON_MAX, "%s", change->u.change.reason);
     else if (i->owner != NULL && i->owner->is_down)
@@ -60,7 +75,7 @@ char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_M
         snprintf(out, CHECKS_REASON_MAX, "node %.100s is unreachable", i->owner->name);
     else if (has_only_remote_checks)
         snprintf(out, CHECKS_REASON_MAX, "reported by node %.100s", i->owner->name);
-    else if (is_from_overlay || i->finding == FINDING_GONE) /* The checks may pass, in the latter case at a stranger. */
+    else if (is_unexplained || i->finding == FINDING_GONE) /* The checks may pass, in the latter case at a stranger. */
         snprintf(out, CHECKS_REASON_MAX, "%s", finding_rules[i->finding].text);
     else
         (void)checks_reason(i->checks, out);
