@@ -83,6 +83,19 @@ static void services_page_when_all_hosts_die(struct trial *t)
     expect_page_until(t, LONG_MS, "web");
 }
 
+static void a_restart_does_not_lose_that_page(struct trial *t)
+{
+    add(t, HOST(1), db);
+    start_four_web_hosts(t);
+    begin(t, HOST_DIES, FOUR_HOSTS);
+    wait_until(t, 20 * SECOND);
+    begin(t, SERVER_STOPS, ALL_SERVERS);
+    wait_until(t, SECOND);
+    end(t, SERVER_STOPS, ALL_SERVERS);
+    expect_page_within(t, PAGE_MS, "web");
+    expect_page_within(t, PAGE_MS, "db");
+}
+
 static void reuse_the_address_of_db(struct trial *t, unsigned other_hosts, uint32_t after_ms)
 {
     start_over(t);
@@ -193,7 +206,18 @@ static void a_block_keeps_both_kinds_of_check(struct trial *t)
 {
     block_hosts_with_both_kinds_of_check(t);
     end(t, PORT_BLOCKED, FOUR_HOSTS);
-    expect_some_until(t, REGROUP_MS, "web");
+    expect_until(t, DOWN_MS, "web", FOUR_HOSTS);
+}
+
+static void both_kinds_survive_a_quick_rolling_restart(struct trial *t)
+{
+    block_hosts_with_both_kinds_of_check(t);
+    for (unsigned n = 1; n <= t->world->n_servers; n++) {
+        begin(t, SERVER_STOPS, SERVER(n));
+        wait_until(t, SECOND / 2);
+        end(t, SERVER_STOPS, SERVER(n));
+        expect_until(t, 4 * SECOND, "web", FOUR_HOSTS);
+    }
     expect_until(t, DOWN_MS, "web", FOUR_HOSTS);
 }
 
@@ -396,6 +420,7 @@ static const struct outcome {
     {NAMED(a_dead_primary_leaves_and_pages), EVERYWHERE},
     {NAMED(a_service_on_most_hosts_pages_as_fast), EVERYWHERE},
     {NAMED(services_page_when_all_hosts_die), EVERYWHERE},
+    {NAMED(a_restart_does_not_lose_that_page), EVERYWHERE},
     {NAMED(a_stranger_does_not_inherit_a_name), EVERYWHERE},
     {NAMED(a_short_cut_is_no_reuse), EVERYWHERE},
     {NAMED(names_survive_a_downtime_and_a_block), EVERYWHERE},
@@ -403,6 +428,7 @@ static const struct outcome {
     {NAMED(blocked_hosts_survive_a_rolling_restart), EVERYWHERE},
     {NAMED(blocked_hosts_survive_rejected_probes), EVERYWHERE},
     {NAMED(a_block_keeps_both_kinds_of_check), AT_AGENT},
+    {NAMED(both_kinds_survive_a_quick_rolling_restart), AT_AGENT},
     {NAMED(failures_leave_during_such_a_block), AT_AGENT},
     {NAMED(a_name_survives_a_cut_during_a_block), EVERYWHERE},
     {NAMED(a_name_is_complete_after_that_cut), EVERYWHERE},

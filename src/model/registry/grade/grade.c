@@ -4,7 +4,7 @@
 
 #include "base/minmax.h"
 
-#define SIGHTED_MS 10000 /* A vacancy counts only if the server has not been blind for this long. */
+#define SIGHTED_MS 10000 /* The time for clients to return after the server has been blind. */
 #define RETURN_MS  10000 /* The time for a client to return after its vacant address has replied. */
 
 const struct finding_rule finding_rules[N_FINDINGS] = {
@@ -76,7 +76,10 @@ static enum finding judge_silence(const struct evidence *ev)
         return FINDING_LAST_REPORT;
     if (ev->probed.sign != SIGN_ABSENT)
         return FINDING_NONE;
-    if (ev->port.sign == SIGN_SUCCESS && ev->sighted_ms == 0) /* Everyone's silence is no mark against this one. */
+    if (ev->port.sign == SIGN_SUCCESS &&
+        ev->sighted_ms < SIGHTED_MS) /* All are silent, so that is no mark against it. */
+        return FINDING_UNHEARD;
+    if (ev->port.sign == SIGN_PENDING && ev->previous == FINDING_UNHEARD)
         return FINDING_UNHEARD;
     return ev->port.sign == SIGN_ABSENT ? FINDING_UNPROBED : FINDING_SILENT;
 }

@@ -5,6 +5,7 @@
 #include "model/registry/health/checks.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/lease/silence.h"
+#include "model/registry/private.h"
 
 struct evidence evidence_begin(const struct instance *i, uint64_t now_ms)
 {
@@ -12,6 +13,8 @@ struct evidence evidence_begin(const struct instance *i, uint64_t now_ms)
     ev.sighted_ms = UINT32_MAX;
     if (i->checks != NULL && i->checks->blind_ms != 0)
         ev.sighted_ms = (uint32_t)MIN(now_ms - i->checks->blind_ms, UINT32_MAX);
+    if (i->is_silent && hosts_are_all_silent(&const_service_entry_of(i->service)->registry->hosts))
+        ev.sighted_ms = 0; /* Only the owner keeps blind_ms up to date. */
     return ev;
 }
 

@@ -129,10 +129,15 @@ struct silence_counts registry_silence_counts(const struct registry *r)
     return (struct silence_counts){.n_hosts = h->n_hosts, .n_silent = h->n_silent, .is_mass = is_mass};
 }
 
+bool hosts_are_all_silent(const struct client_hosts *h)
+{
+    return h->n_remote >= 2 && h->n_remote_silent == h->n_remote;
+}
+
 void hosts_observe(struct client_hosts *h, uint64_t now_ms)
 {
     bool is_store_behind = h->n_writes > 0 && now_ms >= h->writing_ms + BACKLOG_MS;
-    if (h->n_remote >= 2 && (h->n_remote_silent == h->n_remote || is_store_behind))
+    if (hosts_are_all_silent(h) || (h->n_remote >= 2 && is_store_behind))
         h->blind_ms = now_ms;
 }
 

@@ -28,6 +28,7 @@ void hosts_count(struct registry *r, struct service *s, const struct instance_sp
                  int change);
 void hosts_fini(struct client_hosts *h);
 
+bool hosts_are_all_silent(const struct client_hosts *h); /* There are several remote hosts, and none is heard. */
 /* Updates blind_ms. The server is blind while it has several remote clients and hears none of them, and while silences
  * have been waiting for the store for over a second, as thousands may. Call it whenever a silent instance is
  * reconciled, which also happens just before its client's return is stored. */

@@ -95,7 +95,7 @@ FOR_ALL_EVIDENCE(lowest_row_of_the_table_counts)
     bool is_blind = ev.sighted_ms < LONG_MS;
 
     enum grade expected = GRADE_UP;
-    bool is_singled_out = ev.is_silent && ev.probed.sign == SIGN_ABSENT && ev.sighted_ms > 0;
+    bool is_singled_out = ev.is_silent && ev.probed.sign == SIGN_ABSENT && ev.sighted_ms > SHORT_MS;
     if (fails(ev.probed) || fails(reported) || is_singled_out)
         expected = GRADE_DOUBTFUL;
     if (probe == SIGN_REFUSED || reported.sign == SIGN_REFUSED)
@@ -165,7 +165,7 @@ FOR_ALL_EVIDENCE(finding_settles)
 
 static void pending_result_raises_nothing(void **state)
 {
-    for (enum finding previous = FINDING_SILENT; previous < N_FINDINGS; previous++) {
+    for (enum finding previous = FINDING_UNHEARD; previous < N_FINDINGS; previous++) {
         const struct evidence ev = {.previous = previous, .is_silent = true, .port.sign = SIGN_PENDING};
         assert_int_equal(grade_of(&ev), finding_rules[previous].grade);
     }
