@@ -11,7 +11,7 @@ etcd_model_sources = tests/lib/fakes/etcd_model.c \
 	tests/lib/fakes/etcd_model.h tests/lib/fakes/etcd_model_private.h tests/lib/fakes/etcd_model_server.c \
 	tests/lib/fakes/etcd_model_watch.c tests/lib/fakes/etcd_store.c tests/lib/fakes/etcd_store.h \
 	tests/lib/c/virtual_time.c tests/lib/c/virtual_time.h
-EXTRA_DIST += tests/lib/c/config_text.h tests/lib/c/sample_result.h tests/lib/fakes/systemctl
+EXTRA_DIST += tests/lib/c/config_text.h tests/lib/c/sample_result.h tests/lib/fakes/look_up.c tests/lib/fakes/systemctl
 
 # To run libev's timers on virtual time, add $(virtual_timers) to _SOURCES and $(WRAP_TIMERS) to _LDFLAGS.
 virtual_timers = tests/lib/c/virtual_timers.c tests/lib/c/virtual_timers.h

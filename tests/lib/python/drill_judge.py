@@ -19,9 +19,8 @@ Sample = namedtuple("Sample", "at working answers")
 Allowance = namedtuple("Allowance", "name address begin end")
 # One event of a message that the notifier has received, with the members of the webhook.
 Alert = namedtuple("Alert", "at event severity service id reason")
-# One call of getaddrinfo. Its addresses are in the Sample, as the answer of the server APPLICATION.
-Lookup = namedtuple("Lookup", "at name seconds has_failed")
-APPLICATION = "getaddrinfo"
+# One call of getaddrinfo. Its addresses are in the Sample, as the answer of a server with the name of the C library.
+Lookup = namedtuple("Lookup", "at name seconds has_failed library")
 Finding = namedtuple("Finding", "kind name begin seconds is_violation text")
 
 OUTAGE, DEAD_ADDRESS = "without a working address", "with a dead address"
@@ -158,7 +157,7 @@ def judge_lookups(record):
     for lookup in record.lookups:
         if lookup.has_failed and not is_within(record.downtimes, lookup.at):
             yield Finding(FAILED_LOOKUP, lookup.name, lookup.at, lookup.seconds, True,
-                          f"getaddrinfo failed for {lookup.name} after {lookup.seconds:.1f} s")
+                          f"the getaddrinfo of {lookup.library} failed for {lookup.name} after {lookup.seconds:.1f} s")
 
 
 JUDGES = (judge_outages, judge_dead_addresses, judge_pages, judge_alerts, judge_lookups)

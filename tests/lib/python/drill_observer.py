@@ -1,11 +1,12 @@
 """Records the drill as a client sees it: which addresses accept requests, what each server answers, and what
-getaddrinfo returns on a host with a local resolver."""
+the getaddrinfo of glibc and of musl returns on a host with a local resolver."""
 
 import asyncio
 import concurrent.futures
 import contextlib
 import functools
 import http.server
+import itertools
 import json
 import socket
 import socketserver
@@ -16,8 +17,8 @@ import dns.message
 import dns.rcode
 
 from dns_client import records
-from drill_judge import APPLICATION, SAMPLE_S, Alert, Lookup, Sample
-from local_resolver import look_up
+from drill_judge import SAMPLE_S, Alert, Lookup, Sample
+from local_resolver import MuslClients, look_up_with_glibc
 
 REACH_S = 1      # A host that acknowledges nothing for this long is dead.
 RESOLVE_S = 5    # A resolver gives up on a server after this time.
@@ -98,26 +99,28 @@ class Observer(threading.Thread):
         self.host, self.nodes, self.names, self.endpoints = host, nodes, names, endpoints
         self.samples, self.stopping = [], threading.Event()
         self.resolver, self.lookups = resolver, []
-        self.pool = concurrent.futures.ThreadPoolExecutor(8)
+        self.pool = concurrent.futures.ThreadPoolExecutor(16)
+        self.musl = MuslClients(resolver.directory)
+        self.libraries = {"glibc": look_up_with_glibc, "musl": self.musl.look_up}
 
-    def look_up_all(self):
+    def look_up_all(self, library):
         """Records each lookup, and returns the results as resolve() does."""
         results = []
         for name in self.names:
             begin = time.monotonic()
-            results.append((name, APPLICATION, look_up(f"{name}.service.local")))
-            self.lookups.append(Lookup(begin, name, time.monotonic() - begin, results[-1][2] is None))
+            results.append((name, library, self.libraries[library](f"{name}.service.local")))
+            self.lookups.append(Lookup(begin, name, time.monotonic() - begin, results[-1][2] is None, library))
         return results
 
     async def take_sample(self):
         sample = Sample(time.monotonic(), {name: set() for name in self.names}, {name: {} for name in self.names})
-        lookups = asyncio.get_running_loop().run_in_executor(self.pool, self.look_up_all)
-        await asyncio.wait([lookups], timeout=0.05)  # Their times would include waits for the interpreter's lock.
+        lookups = [asyncio.wrap_future(self.pool.submit(self.look_up_all, library)) for library in self.libraries]
+        await asyncio.wait(lookups, timeout=0.05)  # Their times would include waits for the interpreter's lock.
         queries = asyncio.gather(*(resolve(name, node) for name in self.names for node in self.nodes))
         for accepted in await asyncio.gather(*(accepted_names(*endpoint) for endpoint in self.endpoints)):
             for name, address in accepted:
                 sample.working[name].add(address)
-        for name, server, addresses in await queries + await lookups:
+        for name, server, addresses in itertools.chain(await queries, *await asyncio.gather(*lookups)):
             if addresses is not None:
                 sample.answers[name][server] = addresses
         self.samples.append(sample)
@@ -130,7 +133,7 @@ class Observer(threading.Thread):
         await asyncio.gather(*tasks)
 
     def run(self):
-        with self.host, self.resolver:
+        with self.host, self.resolver, contextlib.closing(self.musl):
             self.resolver.adopt_thread()
             asyncio.run(self.observe())
 

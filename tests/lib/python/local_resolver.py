@@ -5,31 +5,40 @@ import os
 import pathlib
 import socket
 import subprocess
+import threading
 
 from rollcall_server import Server
 from source_tree import source_path
 
 NEW_MOUNTS = 0x20000  # CLONE_NEWNS
-STATUS = '{"domain_0":"service.local"}'
+PLAN = """
+for part in base local_resolver resolver resolver_old; do . "$0/$part.sh"; done
+servers=("$@")
+name_servers=("$loopback_address" "${container_addresses[@]}")
+plan_resolver '{"domain_0":"service.local"}'
+"""
 
 
 class LocalResolver:
     """Needs a network namespace, because it uses port 53. `directory` receives the host's resolv.conf."""
 
     def __init__(self, directory, servers, upstream):
-        def generate(function):
-            script = f'. "$0/base.sh"; . "$0/resolver.sh"; servers=("$@"); plan_resolver \'{STATUS}\'; {function}'
-            command = ["bash", "-c", script, source_path("src/cli/setup"), *servers]
+        def run(commands):
+            command = ["bash", "-c", PLAN + commands, source_path("src/cli/setup"), *servers]
             return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
 
+        self.addresses = run('echo "${container_addresses[@]}"').split()
         self.directory = pathlib.Path(directory)
-        (self.directory / "resolv.conf").write_text(f"{generate('print_block')}nameserver {upstream}\n")
+        (self.directory / "resolv.conf").write_text(run(f"with_block <(echo nameserver {upstream})"))
         (self.directory / "nsswitch.conf").write_text("hosts: files dns\n")
-        self.server = Server(config=generate("print_resolver_config"), dev=False, dns=None, registry=None, http=None,
+        config = run('print_resolver_config "${name_servers[@]}"')
+        self.server = Server(config=config, dev=False, dns=None, registry=None, http=None,
                              options={"forward.upstreams": self.directory / "resolv.conf"},
                              programs=os.environ.get("ROLLCALL_RESOLVER_PROGRAMS"))
 
     def __enter__(self):
+        for address in self.addresses:
+            subprocess.run(["ip", "address", "replace", address, "dev", "lo"], check=True)
         self.server.start()
         return self
 
@@ -49,9 +58,37 @@ class LocalResolver:
             subprocess.run(["mount", "-t", "tmpfs", "tmpfs", "/run/nscd"], check=True)
 
 
-def look_up(name):
+def look_up_with_glibc(name):
     """Returns the addresses that getaddrinfo finds, which may be none, or None if no name server has responded."""
     try:
         return frozenset(found[4][0] for found in socket.getaddrinfo(name, None, type=socket.SOCK_STREAM))
     except socket.gaierror as error:
         return frozenset() if error.errno in (socket.EAI_NONAME, socket.EAI_NODATA) else None
+
+
+def build_musl_client(directory):
+    """Returns the path of the program of look_up.c."""
+    program = pathlib.Path(directory) / "look_up"
+    subprocess.run(["musl-gcc", "-static", "-o", program, source_path("tests/lib/fakes/look_up.c")], check=True)
+    return program
+
+
+class MuslClients:
+    """Runs one client for each calling thread, in that thread's namespaces."""
+
+    def __init__(self, directory):
+        self.program, self.processes = build_musl_client(directory), {}
+
+    def look_up(self, name):
+        """Returns the same as look_up_with_glibc()."""
+        thread = threading.current_thread()
+        if thread not in self.processes:
+            self.processes[thread] = subprocess.Popen(self.program, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                                                      text=True)
+        print(name, file=self.processes[thread].stdin, flush=True)
+        line = self.processes[thread].stdout.readline()
+        return None if line in ("failed\n", "") else frozenset(line.split())
+
+    def close(self):
+        for process in self.processes.values():
+            process.communicate()

@@ -80,7 +80,7 @@ def test_judge_of_strangers(stranger_s, is_violation):
 @pytest.mark.parametrize("answers, expected", [([], []), ([""], [OUTAGE])], ids=["silence", "an empty name"])
 def test_downtime_of_the_only_server_excuses_only_silence(answers, expected):
     record = record_of(HEALTHY, (5, "ab", answers))
-    record.downtimes, record.lookups = [(10, 15)], [Lookup(12, "web", 0.2, True)]
+    record.downtimes, record.lookups = [(10, 15)], [Lookup(12, "web", 0.2, True, "glibc")]
     assert [finding.kind for finding in judge(record)] == expected
 
 
@@ -127,7 +127,7 @@ def test_judge_of_alerts(outage_s, is_clean, messages, expected):
 
 def test_judge_of_lookups():
     record = record_of(HEALTHY)
-    record.lookups = [Lookup(1, "web", 0.2, False), Lookup(2, "web", 15, True)]
+    record.lookups = [Lookup(1, "web", 0.2, False, "glibc"), Lookup(2, "web", 15, True, "musl")]
     assert [(finding.kind, finding.begin, finding.is_violation) for finding in judge(record)] == [
         (FAILED_LOOKUP, 2, True)]
 
