@@ -105,7 +105,7 @@ static void add_own_servers(struct server_list *out)
 /* ── the exchange ── */
 
 struct exchange {
-    struct forward_query query; /* It lacks the client's EDNS options, so no upstream sends a cookie. */
+    struct forward_query query; /* It lacks the client's EDNS options. */
     struct message sent;        /* The same with a random ID. */
     struct pollfd sockets[FORWARD_SERVERS_MAX];
     size_t n_sockets, n_pending;
@@ -180,7 +180,8 @@ bool relay_query(const struct message *query, bool is_tcp, struct message *out)
 
     if (!ask_upstreams(&x, out))
         out->len = forward_write_error(&x.query, x.rcode, FORWARD_NO_EDE, out->bytes);
-    else if (!is_tcp && out->len > query_udp_limit(&q))
+    out->len = forward_remove_cookie(out->bytes, out->len);
+    if (!is_tcp && out->len > query_udp_limit(&q))
         out->len = forward_write_truncated(&x.query, out->bytes);
     for (size_t i = 0; i < x.n_sockets; i++)
         if (x.sockets[i].fd >= 0)

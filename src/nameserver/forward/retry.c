@@ -460,11 +460,12 @@ static size_t rename_response(struct forward *f, const struct forward_inflight *
 }
 
 /* Prepares a response for the cache and the clients: translates its names if the route has a remote_domain, limits its
- * TTLs, and removes the records that the server may not send. Returns `packet` or f->scratch, and updates `*len`, which
- * becomes 0 if the response is unusable. */
+ * TTLs, and removes any cookie and the records that the server may not send. Returns `packet` or f->scratch, and
+ * updates `*len`, which becomes 0 if the response is unusable. */
 static uint8_t *sanitize_response(struct forward *f, const struct forward_inflight *inflight, uint8_t *packet,
                                   size_t *len)
 {
+    *len = forward_remove_cookie(packet, *len);
     if (inflight->route->remote_domain.len != 0) {
         *len = rename_response(f, inflight, packet, *len);
         if (*len == 0)

@@ -252,6 +252,31 @@ size_t forward_add_option(uint8_t *packet, size_t len, size_t cap, const uint8_t
     return len + option_len;
 }
 
+size_t forward_remove_cookie(uint8_t *packet, size_t len)
+{
+    const uint8_t *opt = find_opt(packet, len);
+    if (opt == NULL)
+        return len;
+    uint8_t *fixed = packet + (opt - packet);
+    uint8_t *options = fixed + DNS_RR_FIXED;
+    size_t kept_len = 0;
+    struct wire_reader r = wire_reader(options, wire_get16(fixed + DNS_RR_RDLENGTH_AT));
+    while (r.at < r.end) {
+        const uint8_t *option = r.at;
+        uint16_t code = wire_u16(&r);
+        wire_take(&r, wire_u16(&r));
+        if (r.failed)
+            break;
+        if (code == DNS_OPTION_COOKIE)
+            continue;
+        size_t option_len = (size_t)(r.at - option);
+        memmove(options + kept_len, option, option_len);
+        kept_len += option_len;
+    }
+    wire_put16(fixed + DNS_RR_RDLENGTH_AT, (uint16_t)kept_len);
+    return (size_t)(options - packet) + kept_len;
+}
+
 static bool lacks_opt(const uint8_t *packet, size_t len)
 {
     const uint8_t *rdata;

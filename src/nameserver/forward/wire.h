@@ -104,6 +104,8 @@ int forward_ede(const uint8_t *packet, size_t len, int wanted);
 /* Appends an EDNS option to the response's trailing OPT record and returns the new length. Leaves the response
  * unchanged if there is no such record or the option does not fit. */
 size_t forward_add_option(uint8_t *packet, size_t len, size_t cap, const uint8_t *option, size_t option_len);
+/* Removes cookies and any malformed option from the response's trailing OPT record, and returns the new length. */
+size_t forward_remove_cookie(uint8_t *packet, size_t len);
 /* Appends a cookie option, for which there is room beyond `limit`, and returns the new length. A client that expects a
  * cookie rejects a response without one, so this adds the OPT record if the upstream has omitted it. */
 size_t forward_add_cookie(uint8_t *packet, size_t len, size_t limit, const uint8_t option[COOKIE_OPTION_LEN]);
