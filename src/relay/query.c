@@ -17,6 +17,7 @@
 
 #define SERVER_DELAY_MS 200  /* The rollcall servers are equals, and answer from memory. */
 #define OWN_DELAY_MS    1000 /* The host's later name servers may not know its internal names. */
+#define DENIAL_DELAY_MS 2000 /* For that reason, their denial waits this long for the earlier ones. */
 #define TIMEOUT_MS      4000
 
 /* ── messages ── */
@@ -125,13 +126,20 @@ static void ask(struct exchange *x, const struct forward_server *server)
     x->n_pending++;
 }
 
+static void close_socket(struct exchange *x, struct pollfd *socket)
+{
+    if (socket->fd < 0)
+        return;
+    close(socket->fd);
+    socket->fd = -1;
+    x->n_pending--;
+}
+
 /* Reads the only message that counts from an upstream, and returns true if it is a usable response. */
 static bool read_response(struct exchange *x, struct pollfd *socket, struct message *out)
 {
     bool is_received = message_receive(socket->fd, x->query.is_tcp, out);
-    close(socket->fd);
-    socket->fd = -1;
-    x->n_pending--;
+    close_socket(x, socket);
     if (!is_received || wire_get16(out->bytes) != wire_get16(x->sent.bytes))
         return false;
     if (dns_rcode(out->bytes) == DNS_FORMERR) /* The client then retries without EDNS. */
@@ -140,13 +148,33 @@ static bool read_response(struct exchange *x, struct pollfd *socket, struct mess
            forward_match_response(&x->query, 0, out->bytes, out->len);
 }
 
+/* Stops waiting for the upstreams from index `first` onwards. */
+static void abandon_from(struct exchange *x, size_t first)
+{
+    for (size_t i = first; i < x->n_sockets; i++)
+        close_socket(x, &x->sockets[i]);
+}
+
+/* Returns true after a usable response. Only the upstreams before its sender then remain pending. */
 static bool await_response(struct exchange *x, int timeout_ms, struct message *out)
 {
-    while (x->n_pending > 0 && poll(x->sockets, x->n_sockets, timeout_ms) > 0)
-        for (size_t i = 0; i < x->n_sockets; i++)
-            if (x->sockets[i].revents != 0 && read_response(x, &x->sockets[i], out))
+    while (x->n_pending > 0 && poll(x->sockets, x->n_sockets, timeout_ms) > 0) {
+        for (size_t i = 0; i < x->n_sockets; i++) {
+            if (x->sockets[i].revents != 0 && read_response(x, &x->sockets[i], out)) {
+                abandon_from(x, i);
                 return true;
+            }
+        }
+    }
     return false;
+}
+
+/* Replaces a response without records by that of an earlier upstream, if one arrives in time. */
+static void confirm_denial(struct exchange *x, struct message *response)
+{
+    struct message earlier;
+    while (!forward_has_records(response->bytes, response->len) && await_response(x, DENIAL_DELAY_MS, &earlier))
+        *response = earlier;
 }
 
 /* Asks one upstream after the other, and takes the first usable response of any. Returns false if there is none. */
@@ -158,12 +186,16 @@ static bool ask_upstreams(struct exchange *x, struct message *out)
     if (!is_routed)
         add_own_servers(&upstreams);
     server_list_add_all(&upstreams, &servers);
-    for (size_t i = 0; i < upstreams.n; i++) {
+    bool has_response = false;
+    for (size_t i = 0; i < upstreams.n && !has_response; i++) {
         ask(x, &upstreams.servers[i]);
-        if (await_response(x, is_routed ? SERVER_DELAY_MS : OWN_DELAY_MS, out))
-            return true;
+        has_response = await_response(x, is_routed ? SERVER_DELAY_MS : OWN_DELAY_MS, out);
     }
-    return await_response(x, TIMEOUT_MS, out);
+    if (!has_response && !await_response(x, TIMEOUT_MS, out))
+        return false;
+    if (!is_routed)
+        confirm_denial(x, out);
+    return true;
 }
 
 bool relay_query(const struct message *query, bool is_tcp, struct message *out)
@@ -183,9 +215,7 @@ bool relay_query(const struct message *query, bool is_tcp, struct message *out)
     out->len = forward_remove_cookie(out->bytes, out->len);
     if (!is_tcp && out->len > query_udp_limit(&q))
         out->len = forward_write_truncated(&x.query, out->bytes);
-    for (size_t i = 0; i < x.n_sockets; i++)
-        if (x.sockets[i].fd >= 0)
-            close(x.sockets[i].fd);
+    abandon_from(&x, 0);
     wire_put16(out->bytes, wire_get16(query->bytes));
     memcpy(out->bytes + DNS_HEADER_LEN, query->bytes + DNS_HEADER_LEN, q.name_len); /* The client's letter case. */
     return true;
