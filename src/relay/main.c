@@ -18,6 +18,7 @@
 #include "relay/query.h"
 
 #define PATIENCE_MS   200  /* A resolver that works reads a query well within this time. */
+#define SAMPLE_MS     20   /* A busy listener often has a connection waiting, but not in every sample. */
 #define BATCH_MAX     1024 /* The relay then waits again, in case the resolver has returned. */
 #define SOCKETS_MAX   16
 #define CONNECTION_MS 10000 /* A client that keeps its connection returns to the resolver after this time. */
@@ -112,10 +113,14 @@ static void serve(struct pollfd *sockets, size_t n)
     for (size_t i = 0; i < n; i++)
         firsts[i] = peek(sockets[i].fd);
     bool has_resolver = access(RELAY_ROUTES, F_OK) == 0;
-    if (has_resolver)
-        usleep(PATIENCE_MS * 1000);
+    for (unsigned ms = 0; has_resolver && ms < PATIENCE_MS; ms += SAMPLE_MS) {
+        usleep(SAMPLE_MS * 1000);
+        for (size_t i = 0; i < n; i++)
+            if (firsts[i] != 0 && peek(sockets[i].fd) != firsts[i])
+                firsts[i] = 0;
+    }
     for (size_t i = 0; i < n; i++) {
-        if (firsts[i] == 0 || peek(sockets[i].fd) != firsts[i])
+        if (firsts[i] == 0)
             continue;
         if (has_resolver)
             log_outage();
