@@ -105,7 +105,7 @@ static void add_own_servers(struct server_list *out)
 
 /* ── the exchange ── */
 
-struct exchange {
+struct relaying {
     struct forward_query query; /* It lacks the client's EDNS options. */
     struct message sent;        /* The same with a random ID. */
     struct pollfd sockets[FORWARD_SERVERS_MAX];
@@ -113,7 +113,7 @@ struct exchange {
     uint16_t rcode; /* For the client, if no upstream succeeds. */
 };
 
-static void ask(struct exchange *x, const struct forward_server *server)
+static void ask(struct relaying *x, const struct forward_server *server)
 {
     int fd = name_server_connect(server, x->query.is_tcp ? SOCK_STREAM : SOCK_DGRAM);
     if (fd < 0)
@@ -126,7 +126,7 @@ static void ask(struct exchange *x, const struct forward_server *server)
     x->n_pending++;
 }
 
-static void close_socket(struct exchange *x, struct pollfd *socket)
+static void close_socket(struct relaying *x, struct pollfd *socket)
 {
     if (socket->fd < 0)
         return;
@@ -136,7 +136,7 @@ static void close_socket(struct exchange *x, struct pollfd *socket)
 }
 
 /* Reads the only message that counts from an upstream, and returns true if it is a usable response. */
-static bool read_response(struct exchange *x, struct pollfd *socket, struct message *out)
+static bool read_response(struct relaying *x, struct pollfd *socket, struct message *out)
 {
     bool is_received = message_receive(socket->fd, x->query.is_tcp, out);
     close_socket(x, socket);
@@ -149,14 +149,14 @@ static bool read_response(struct exchange *x, struct pollfd *socket, struct mess
 }
 
 /* Stops waiting for the upstreams from index `first` onwards. */
-static void abandon_from(struct exchange *x, size_t first)
+static void abandon_from(struct relaying *x, size_t first)
 {
     for (size_t i = first; i < x->n_sockets; i++)
         close_socket(x, &x->sockets[i]);
 }
 
 /* Returns true after a usable response. Only the upstreams before its sender then remain pending. */
-static bool await_response(struct exchange *x, int timeout_ms, struct message *out)
+static bool await_response(struct relaying *x, int timeout_ms, struct message *out)
 {
     while (x->n_pending > 0 && poll(x->sockets, x->n_sockets, timeout_ms) > 0) {
         for (size_t i = 0; i < x->n_sockets; i++) {
@@ -170,7 +170,7 @@ static bool await_response(struct exchange *x, int timeout_ms, struct message *o
 }
 
 /* Replaces a response without records by that of an earlier upstream, if one arrives in time. */
-static void confirm_denial(struct exchange *x, struct message *response)
+static void confirm_denial(struct relaying *x, struct message *response)
 {
     struct message earlier;
     while (!forward_has_records(response->bytes, response->len) && await_response(x, DENIAL_DELAY_MS, &earlier))
@@ -178,7 +178,7 @@ static void confirm_denial(struct exchange *x, struct message *response)
 }
 
 /* Asks one upstream after the other, and takes the first usable response of any. Returns false if there is none. */
-static bool ask_upstreams(struct exchange *x, struct message *out)
+static bool ask_upstreams(struct relaying *x, struct message *out)
 {
     const struct dns_name name = forward_query_copy_name(&x->query);
     struct server_list servers = {.n = 0}, upstreams = {.n = 0};
@@ -204,7 +204,7 @@ bool relay_query(const struct message *query, bool is_tcp, struct message *out)
     query_parse(&q, query->bytes, query->len, sizeof(query->bytes));
     if (q.is_malformed || q.end == 0 || (q.flags & (DNS_QR | DNS_OPCODE_MASK)) != 0)
         return false;
-    struct exchange x = {.rcode = DNS_SERVFAIL};
+    struct relaying x = {.rcode = DNS_SERVFAIL};
     forward_query_make(&x.query, &q, query->bytes, is_tcp);
     x.sent.len = x.query.len;
     memcpy(x.sent.bytes, x.query.bytes, x.query.len);
