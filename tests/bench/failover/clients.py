@@ -130,7 +130,7 @@ class ClientHost:
         sections = self.proxy_sections("haproxy")
         if sections:
             example = Path(source_path("contrib/clients/haproxy.cfg")).read_text(encoding="utf-8")
-            resolvers = example.split("\nbackend ")[0].replace("127.0.0.1", self.resolver)
+            resolvers = example.split("\nbackend ")[0].replace("127.0.0.80", self.resolver)
             config = self.host.write("haproxy.cfg", HAPROXY.format(resolvers=resolvers, sections=sections))
             start_logged(self.host, "haproxy", "-db", "-f", config)
 

@@ -92,8 +92,9 @@ class Lan:
         """Starts rollcalld on `host` and makes it the client's name server."""
         self.server_host = host
         self.server_address = "127.0.0.1" if host is self.client else self.router
+        listen = f"{self.server_address}:53,[::1]:53,127.0.0.80:53"  # The last is that of contrib/clients.
         with host:
-            self.server = make_server(dns=f"{self.server_address}:53,[::1]:53", options=options, through=host.wrapper)
+            self.server = make_server(dns=listen, options=options, through=host.wrapper)
             self.server.call("REGISTER", "ready", self.router, 80)
         self.client.write("resolv.conf", f"nameserver {self.server_address}\n")
 

@@ -30,7 +30,7 @@ class Server:
 
     def __init__(self, *args, config=None, options=None, files=None, dev=True, dns="127.0.0.1:0",
                  registry="127.0.0.1:0", http="127.0.0.1:0", env=None, domain="service.local", through=(),
-                 programs=None):
+                 pass_fds=(), programs=None):
         """Prepares the command line. Nothing runs until start() is called.
 
             args                 additional command line arguments
@@ -39,6 +39,7 @@ class Server:
             files                {name: contents} to create in the server's directory
             dns, registry, http  comma-separated listen addresses
             through              a wrapper command that executes the server
+            pass_fds             descriptors that the process inherits
             programs             a directory with another release's rollcalld and rollcall
 
         "{directory}" in `options` and `config` expands to the server's directory. The registry also listens on
@@ -50,6 +51,7 @@ class Server:
         self.unix_path = os.path.join(self.directory, "rollcall.sock")
         self.domain = domain
         self.env = env or {}
+        self.pass_fds = pass_fds
         self.process = None
         self.expected_status = 0
         self._redis = None
@@ -103,7 +105,7 @@ class Server:
             with open(self.stderr_path, "ab") as log:
                 self.process = subprocess.Popen([*self.command, *args, "--ready-fd", str(write_end)],
                                                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, cwd=self.directory,
-                                                pass_fds=[write_end], env={**os.environ, **self.env})
+                                                pass_fds=[write_end, *self.pass_fds], env={**os.environ, **self.env})
         finally:
             os.close(write_end)
 

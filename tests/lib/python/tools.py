@@ -4,6 +4,7 @@ programs under ROLLCALL_TEST_PEERS."""
 
 import glob
 import os
+import re
 import shutil
 import subprocess
 
@@ -26,6 +27,12 @@ def library_path():
     root = os.environ.get("ROLLCALL_TEST_TOOLS", "")
     patterns = ("/usr/lib/*-linux-*", "/lib/*-linux-*", "/usr/lib/*-linux-*/systemd") if root else ()
     return os.pathsep.join(path for pattern in patterns for path in glob.glob(root + pattern))
+
+
+def built_in_path(program, suffix):
+    """Returns the path with this suffix that `configure` has put into one of our programs."""
+    with open(program, "rb") as f:
+        return re.search(rb"/[\w./+~-]*" + re.escape(suffix.encode()), f.read())[0].decode()
 
 
 class Tool:

@@ -11,6 +11,7 @@ import dns.rcode
 import dns.rdatatype
 
 from lone_host import LoneHost
+from tools import built_in_path
 from upstream import ADDRESS, Upstream, found
 from waiting import wait_until
 
@@ -97,6 +98,11 @@ class ResolverHost(LoneHost):
         self._add_interface()
         # With a read-only /sys, NetworkManager does not wait for udev.
         self.wrapper[-2] = "mount -t sysfs -o ro sysfs /sys && " + self.wrapper[-2]
+        # The doctor must not see this machine's own set-up of the local resolver.
+        settings = os.path.dirname(built_in_path(os.environ["ROLLCALL"], "/resolver/owner"))
+        if os.path.isdir(settings):
+            os.mkdir(f"{directory}/resolver")
+            self.wrapper[-2] = f"mount --bind {directory}/resolver {settings} && " + self.wrapper[-2]
         with self:
             self.public_dns = Upstream(public_dns, UPSTREAM, 53)
             self.public_dns.__enter__()

@@ -131,10 +131,9 @@ def test_failed_root_ns_query_is_a_warning(host, root, server):
     assert found == {} and state == "warning" and what.endswith("for the root NS records failed: REFUSED")
 
 
-def test_own_name_servers_may_follow_those_of_rollcall_resolver(host, root):
+def test_later_name_server_must_know_the_domain(host, root):
     lines = f"nameserver 127.0.0.1\nnameserver {UPSTREAM}\n"
     assert findings(host, root(resolv=lines))["resolv.conf"][0] == "warning"
-    assert findings(host, root(resolv=f"# Start of the lines that rollcall resolver maintains\n{lines}")) == {}
 
 
 # ── the server ──
@@ -192,23 +191,24 @@ def test_server_on_another_loopback_address(host, root, server, registry):
     assert status == 0 and "127.0.0.5:53" in found[0]["message"], found  # the server is recognized as local
 
 
-def test_nonstandard_port_advises_listening_on_port_53(host, root, server):
-    with host:
-        other = server(dns="127.0.0.9:5300", dev=False)
-    status, found = host.doctor("--root", root(resolv="nameserver 127.0.0.9\n"),
-                                "-s", f"127.0.0.1:{other.registry_port}")
-    assert status == 1
-    wrong = next(f for f in found if f["state"] == "error")
-    assert wrong["lines"] == "[dns]\nlisten = 127.0.0.9:5300, 127.0.0.9:53\n"
-    assert f"(default: {wrong['file']}, if it exists)" in " ".join(host.output(other.program, "--help").split())
+def first_error(host, directory, other):
+    _, found = host.doctor("--root", directory, "-s", f"127.0.0.1:{other.registry_port}")
+    return next(f for f in found if f["state"] == "error")
 
 
-def test_advice_for_a_dev_server_adds_a_config_file(host, root, server):
+def test_nonstandard_port_on_this_host_advises_the_local_resolver(host, root, server):
     with host:
         other = server(dns="127.0.0.9:5300")
-    _, found = host.doctor("--root", root(resolv="nameserver 127.0.0.9\n"), "-s", f"127.0.0.1:{other.registry_port}")
-    wrong = next(f for f in found if f["state"] == "error")
+    assert "rollcall resolver enable" in first_error(host, root(resolv="nameserver 127.0.0.9\n"), other)["advice"]
+
+
+def test_advice_names_a_config_file_that_the_server_will_read(host, root, server):
+    with host:
+        dev, installed = (server(dev=dev, options={"dns.allow": "192.0.2.0/24"}) for dev in (True, False))
+    wrong = first_error(host, root(), dev)
     assert (wrong["file"], wrong["command"]) == ("rollcalld.conf", "rollcalld --dev --config rollcalld.conf")
+    wrong = first_error(host, root(), installed)
+    assert f"(default: {wrong['file']}, if it exists)" in " ".join(host.output(dev.program, "--help").split())
 
 
 @pytest.mark.parametrize("section, check, lines", [

@@ -1,31 +1,33 @@
-"""The check of Docker and Podman in `rollcall doctor`. Files under --root and a bridge stand in for the engines;
-test_engines.py runs the real ones."""
+"""The checks of Docker, Podman and the local resolver in `rollcall doctor`. Files under --root and a bridge stand in
+for the engines; test_engines.py runs the real ones."""
 
 import json
-import re
+import os
 
 import pytest
 
 import hosts
-from container_fix import apply_fix, assert_documented, container_findings
 from dns_client import DnsClient
 from resolver_host import EXTERNAL, SERVICE, SERVICE_ADDRESS, UPSTREAM, public_dns
+from tools import built_in_path
 from upstream import ADDRESS, Upstream
 from waiting import wait_until
 
 pytestmark = pytest.mark.skipif(hosts.skip_reason() is not None, reason=str(hosts.skip_reason()))
 
 DOCKER, PODMAN = "172.17.0.1", "10.88.0.1"
+LOCAL_RESOLVER = ("127.0.0.80", "169.254.80.53", "169.254.80.54")
+ENABLE = "Run `sudo rollcall resolver enable`, and restart the containers.\n"
 PROGRAMS = {"docker": "usr/sbin/dockerd", "podman": "usr/bin/podman"}
 RESOLVED = {"etc/resolv.conf": "nameserver 127.0.0.53\n", "run/systemd/resolve/resolv.conf": f"nameserver {UPSTREAM}\n"}
 
 
 class Host:
-    """A host after the README's switch. Its neighbour can act as a container."""
+    """A host whose resolv.conf names its rollcalld. Its neighbour can act as a container."""
 
     def __init__(self, root, network, make_server):
         self.root, self.network, self.make_server = root, network, make_server
-        self.write({"etc/resolv.conf": "nameserver 127.0.0.1\n"})
+        self.list("127.0.0.1")
 
     def write(self, files):
         for name, text in files.items():
@@ -51,20 +53,21 @@ class Host:
         self.server = self.make_server(config=f"[dns]\nlisten = {listen}\n", dev=False, dns=None,
                                        options={"forward.upstreams": UPSTREAM, **(options or {})})
 
-    def doctor(self, *args):
-        return self.server.cli("doctor", "--root", self.root, *args, check=False)
+    def list(self, *addresses):
+        self.write({"etc/resolv.conf": "".join(f"nameserver {address}\n" for address in addresses)})
 
-    def findings(self, *args):
-        return container_findings(json.loads(self.doctor("--json", *args).stdout))
+    def write_setting(self, name, text):
+        """Writes a file of `rollcall resolver enable`."""
+        self.write({built_in_path(os.environ["ROLLCALL"], name)[1:]: text})
 
-    def settings(self, *args):
-        """Returns the advice without its comments, by file."""
-        return {f["file"].rsplit("/", 1)[1]: [line for line in f["lines"].splitlines() if not line.startswith("#")]
-                for f in self.findings(*args) if "file" in f}
+    def doctor(self):
+        return json.loads(self.server.cli("doctor", "--root", self.root, "--json", check=False).stdout)
+
+    def findings(self):
+        return [f for f in self.doctor() if f["check"] == "containers"]
 
     def assert_no_findings(self):
-        findings = json.loads(self.doctor("--json").stdout)
-        assert container_findings(findings) and {f["state"] for f in findings} == {"ok"}, findings
+        assert self.findings() and [f for f in self.doctor() if f["state"] != "ok"] == []
 
 
 @pytest.fixture
@@ -76,25 +79,42 @@ def host(server, tmp_path):
     network.close()
 
 
-def host_fix(*gateways):
-    return {"rollcalld.conf": ["[dns]", "listen = " + ", ".join(f"{a}:53" for a in ("127.0.0.1", *gateways))],
-            "resolv.conf": [f"nameserver {a}" for a in ("127.0.0.1", *gateways)]}
-
-
 def test_host_without_an_engine_has_no_finding(host):
     host.write({"usr/bin/docker": "", "etc/docker/daemon.json": "{}"})  # a client, and a removed engine's file
     host.start()
     assert host.findings() == []
 
 
-@pytest.mark.parametrize("engine, bridge, gateway", [("docker", "docker0", DOCKER), ("podman", "podman0", PODMAN)])
-def test_documented_fix_serves_containers(host, engine, bridge, gateway):
-    host.install(engine)
+def test_local_resolver_serves_both_engines(host):
+    host.install("docker", "podman")
+    host.add_bridge("rollcall0", "169.254.80.49")
+    for address in LOCAL_RESOLVER[1:]:
+        host.network[0].run("ip", "address", "add", f"{address}/16", "dev", "rollcall0")
+    host.start(*LOCAL_RESOLVER)
+    assert [(f["state"], f["message"].split(" instead")[0], f["advice"]) for f in host.findings()] == \
+        [("error", f"{name} containers get 8.8.8.8", ENABLE) for name in ("Docker", "Podman")]
+    host.list(*LOCAL_RESOLVER)
+    host.write_setting("/resolver/name-servers", " ".join(LOCAL_RESOLVER) + "\n")
+    host.write_setting("/resolver/owner", "")
+    host.assert_no_findings()
+
+
+@pytest.mark.parametrize("name, message", [("/resolver/name-servers", "does not respond on 127.0.0.80,"),
+                                           ("/resolver/owner", "an earlier release"),
+                                           ("/cluster/resolver", "an earlier release")])
+def test_dead_or_outdated_local_resolver_is_reported(host, name, message):
+    host.write_setting(name, " ".join(LOCAL_RESOLVER) + "\n")
     host.start()
-    done = host.doctor()
-    assert done.returncode == 1 and f"{engine.title()} containers get 8.8.8.8" in done.stdout
-    assert_documented(done.stdout, host.server, gateway)
-    apply_fix(host.findings(), host.server, host.root / "etc/resolv.conf")
+    (finding,) = (f for f in host.doctor() if f["state"] != "ok")
+    assert finding["state"] == "warning" and message in finding["message"]
+    assert "`sudo rollcall resolver enable` again" in finding["advice"]
+
+
+@pytest.mark.parametrize("engine, bridge, gateway", [("docker", "docker0", DOCKER), ("podman", "podman0", PODMAN)])
+def test_server_on_the_bridge_serves_containers(host, engine, bridge, gateway):
+    host.install(engine)
+    host.list("127.0.0.1", gateway)
+    host.start(gateway)
     host.assert_no_findings()
 
     host.add_bridge(bridge, gateway)
@@ -104,27 +124,6 @@ def test_documented_fix_serves_containers(host, engine, bridge, gateway):
         assert client.query_records(SERVICE) == [SERVICE_ADDRESS]
         wait_until(lambda: client.query_records(EXTERNAL) == [ADDRESS], what="the new network may use forwarding")
     assert [f["state"] for f in host.findings()] == ["ok"]
-
-
-def test_both_engines_need_one_bridge_if_docker_runs(host):
-    host.install("docker", "podman")
-    host.start()
-    assert host.settings() == host_fix(PODMAN, DOCKER)
-    apply_fix(host.findings(), host.server, host.root / "etc/resolv.conf")
-    host.assert_no_findings()
-
-    host.add_bridge("docker0", DOCKER)
-    assert host.findings()[0]["message"] == \
-        f"Docker containers get the name server {PODMAN}, which depends on the other engine"
-    assert host.settings() == {"resolv.conf": host_fix(DOCKER)["resolv.conf"]}
-
-
-def test_podman_cannot_rely_on_a_stopped_docker(host):
-    host.install("docker", "podman")
-    host.write({"etc/resolv.conf": f"nameserver 127.0.0.1\nnameserver {DOCKER}\n"})
-    host.start(DOCKER)
-    assert [f["state"] for f in host.findings()] == ["ok", "warning", "error"]
-    assert host.settings()["resolv.conf"] == host_fix(PODMAN, DOCKER)["resolv.conf"]
 
 
 @pytest.mark.parametrize("engine, files, gateway", [
@@ -138,34 +137,16 @@ def test_gateway_follows_the_engine(host, engine, files, gateway):
     host.install(engine)
     host.write(files)
     host.add_bridge("own0", "172.30.0.1")
-    host.start()
-    assert host.settings() == host_fix(gateway)
-
-
-def test_half_of_the_fix_is_completed(host):
-    host.install("docker")
-    host.add_bridge("docker0", DOCKER)
-    host.start(DOCKER)
-    assert host.settings() == {"resolv.conf": host_fix(DOCKER)["resolv.conf"]}
-    host.server.stop()
-    host.write({"etc/resolv.conf": f"nameserver 127.0.0.1\nnameserver {DOCKER}\n"})
-    host.start()
-    assert host.settings() == host.settings("--dns", "127.0.0.1") == host_fix(DOCKER)
-    assert re.findall(r"^ +nameserver (.*)", host.doctor().stdout, re.M) == ["127.0.0.1", DOCKER]  # in all findings
-
-
-def test_network_manager_gets_the_address(host):
-    host.install("docker")
-    host.write({"etc/resolv.conf": "# Generated by NetworkManager\nnameserver 127.0.0.1\n"})
-    host.start(DOCKER)
-    assert host.settings() == {"rollcall.conf": ["[global-dns-domain-*]", f"servers=127.0.0.1,{DOCKER}"]}
+    host.list("127.0.0.1", gateway)
+    host.start(gateway)
+    host.assert_no_findings()
 
 
 @pytest.mark.parametrize("files", [RESOLVED, {
     "etc/docker/daemon.json": json.dumps({"dns": [UPSTREAM]}),
     "etc/containers/containers.conf.d/rollcall.conf": f'[containers]\ndns_servers = [\n  # ours\n  "{UPSTREAM}",\n]\n',
 }], ids=["systemd-resolved", "settings"])
-def test_engine_gets_a_setting_if_it_ignores_resolv_conf(host, files):
+def test_engine_that_ignores_resolv_conf_is_reported(host, files):
     host.install("docker", "podman")
     host.add_bridge("docker0", DOCKER)
     host.write(files)
@@ -173,40 +154,16 @@ def test_engine_gets_a_setting_if_it_ignores_resolv_conf(host, files):
     assert [f["message"] for f in host.findings()] == \
         [f"{name} containers get the name server {UPSTREAM}, which cannot resolve service.local: NXDOMAIN"
          for name in ("Docker", "Podman")]
-    host.write({f["file"][1:]: f["lines"] for f in host.findings()})
-    assert [f["state"] for f in host.findings()] == ["ok", "ok"]
-
-
-def test_podman_gets_no_setting_that_needs_its_bridge(host):
-    host.install("podman")
-    host.write(RESOLVED)
-    host.start(PODMAN)
-    assert [f["advice"] for f in host.findings()] == \
-        [f"As root, start containers on the default network with --dns {PODMAN}.\n"]
-
-
-def test_client_of_a_remote_server_gets_its_lan_address(host):
-    lan_address = host.network[0].address
-    host.install("docker")
-    host.add_bridge("docker0", DOCKER)
-    host.start(DOCKER, lan_address, options={"registry.listen": f"{lan_address}:0", "registry.insecure": "yes"})
-    with host.network[1]:
-        assert host.settings() == {"daemon.json": [f'{{"dns": ["{lan_address}"]}}']}
-
-
-def test_fault_of_resolv_conf_comes_first(host):
-    host.install("docker")
-    host.write({"etc/resolv.conf": f"nameserver {UPSTREAM}\n"})
-    host.start()
-    assert [f["advice"] for f in host.findings()] == \
-        ["Fix resolv.conf as shown above, and run `rollcall doctor` again.\n"]
+    removals = [f"Remove the name servers from /{file}, and restart {name}.\n" if files is not RESOLVED else ""
+                for file, name in zip(files, ("Docker", "Podman"))]
+    assert [f["advice"] for f in host.findings()] == [removal + ENABLE for removal in removals]
 
 
 @pytest.mark.parametrize("section", ["dns", "forward"])
 def test_access_list_without_the_containers_is_reported(host, section):
     host.install("docker")
     host.add_bridge("docker0", DOCKER)
-    host.write({"etc/resolv.conf": f"nameserver 127.0.0.1\nnameserver {DOCKER}\n"})
+    host.list("127.0.0.1", DOCKER)
     host.start(DOCKER, options={f"{section}.allow": "127.0.0.0/8"})
     (finding,) = host.findings()
-    assert finding["state"] == "error" and f"[{section}] allow" in finding["advice"]
+    assert finding["state"] == "error" and f"{DOCKER} refuses queries from Docker" in finding["message"]

@@ -1,4 +1,4 @@
-"""Name resolution in real Docker and Podman containers, before and after the fix that `rollcall doctor` prints."""
+"""Name resolution in real Docker and Podman containers, before and after rollcalld listens on their bridge."""
 
 import contextlib
 import json
@@ -8,7 +8,6 @@ import dns.message
 import dns.rcode
 import pytest
 
-from container_fix import apply_fix, assert_documented, container_findings
 from engine_host import IMAGE, EngineHost
 from resolver_host import SERVICE, SERVICE_ADDRESS, UPSTREAM, public_dns
 from upstream import ADDRESS, Upstream
@@ -29,7 +28,7 @@ def unknown(query):
 
 @pytest.fixture
 def make_host(server, tmp_path):
-    """Yields a function that returns a host after the README's switch. Its rollcalld has the default settings."""
+    """Yields a function that returns a host whose resolv.conf names its rollcalld, with the default settings."""
     with contextlib.ExitStack() as stack:
         def make(*engines):
             host = stack.enter_context(contextlib.closing(EngineHost(tmp_path, engines)))
@@ -46,20 +45,19 @@ def make_host(server, tmp_path):
         yield make
 
 
-def doctor(host, *args):
+def doctor(host):
+    """Returns the checks that have found a fault."""
     s = host.server
-    return host.shell(f"{s.client} -s {s.registry_host}:{s.registry_port} doctor {' '.join(args)}", check=False)
-
-
-def assert_no_findings(host):
-    findings = json.loads(doctor(host, "--json"))
-    assert container_findings(findings) and {f["state"] for f in findings} == {"ok"}, findings
+    output = host.shell(f"{s.client} -s {s.registry_host}:{s.registry_port} doctor --json", check=False)
+    return [f["check"] for f in json.loads(output) if f["state"] != "ok"]
 
 
 def fix(host, gateway):
-    assert_documented(doctor(host), host.server, gateway)
-    apply_fix(json.loads(doctor(host, "--json")), host.server, host.path("/etc/resolv.conf"))
-    assert_no_findings(host)
+    assert doctor(host) == ["containers"]
+    host.server.write("rollcalld.conf", f"[dns]\nlisten = 127.0.0.1:53, {gateway}:53\n")
+    host.server.restart()
+    host.path("/etc/resolv.conf").write_text(f"nameserver 127.0.0.1\nnameserver {gateway}\n")
+    assert doctor(host) == []
 
 
 def addresses(output):
@@ -108,9 +106,9 @@ def test_podman(make_host):
     wait_until(lambda: "podman0" not in host.run("ip", "link"), what="the bridge is gone")
     assert_resolved(host.container("podman", LOOKUPS))
 
-    host.run("ip", "address", "add", "10.88.0.1/32", "dev", "lo")  # as the guide's known limits suggest
+    host.run("ip", "address", "add", "10.88.0.1/32", "dev", "lo")
     assert_resolved(host.container("podman", LOOKUPS))
-    assert_no_findings(host)
+    assert doctor(host) == []
 
 
 def test_rootless_podman(make_host):
@@ -119,27 +117,3 @@ def test_rootless_podman(make_host):
     assert "nameserver 8.8.8.8" in host.container(podman, LOOKUPS)
     fix(host, "10.88.0.1")
     assert_all_networks_resolve(host, podman)
-
-
-def test_both_engines_use_the_bridge_of_docker(make_host):
-    host = make_host("docker", "podman")
-    host.start_docker()
-    host.prepare_podman()
-    fix(host, "172.17.0.1")
-    assert_resolved(host.container("docker", LOOKUPS))
-    assert_all_networks_resolve(host, "podman")
-
-
-def test_setting_of_docker(make_host):
-    host = make_host("docker")
-    host.path("/etc/docker/daemon.json").write_text('{"dns": ["8.8.8.8"]}')
-    host.start_docker()
-    assert_fault(host, "docker")
-    listen, setting = container_findings(json.loads(doctor(host, "--json")))
-    host.path(listen["file"]).write_text(listen["lines"])
-    host.server.restart()
-    host.path(setting["file"]).write_text(setting["lines"])
-    host.stop_engine("docker")
-    host.start_docker()
-    assert_no_findings(host)
-    assert_all_networks_resolve(host, "docker")

@@ -112,7 +112,8 @@ class Environment:
     def start(self):
         self._add_interface()
         with self.host:
-            self.server = self.make_server(dns="127.0.0.1:53", options={"forward.upstreams": "127.0.0.2"})
+            self.server = self.make_server(dns="127.0.0.1:53,127.0.0.80:53",
+                                           options={"forward.upstreams": "127.0.0.2"})
         self._write_files()
         self._start_backend(EXTERNAL_ADDRESS)
         for _ in range(3):

@@ -191,13 +191,13 @@ static bool ends_with_cookie(size_t len)
     return true;
 }
 
-static void client_cookie_gets_server_cookie(void **state)
+static void server_cookie_is_renewed(void **state)
 {
     static const char *const names[] = {"web.service.local", "nobody.service.local", "www.example"};
     for (size_t i = 0; i < 3; i++) {
         for (int is_tcp = 0; is_tcp < 2; is_tcp++) {
-            assert_true(ends_with_cookie(
-                            send_query(&(struct cookie_query){.name = names[i], .n = 1, .len = 8, .is_tcp = is_tcp})) ||
+            assert_true(ends_with_cookie(send_query(
+                            &(struct cookie_query){.name = names[i], .n = 1, .len = 24, .is_tcp = is_tcp})) ||
                         i == 2);
             assert_int_equal(rcode(), i == 0 ? DNS_NOERROR : i == 1 ? DNS_NXDOMAIN : DNS_REFUSED);
         }
@@ -220,13 +220,13 @@ static void invalid_cookie_length_is_formerr(void **state)
         bool is_valid = len == 8 || (len >= 16 && len <= 40);
         size_t n = send_query(&(struct cookie_query){.name = "web.service.local", .n = 1, .len = len});
         assert_int_equal(rcode(), is_valid ? DNS_NOERROR : DNS_FORMERR);
-        assert_int_equal(ends_with_cookie(n), is_valid);
+        assert_int_equal(ends_with_cookie(n), is_valid && len > 8);
     }
 }
 
 static void only_the_first_cookie_counts(void **state)
 {
-    assert_true(ends_with_cookie(send_query(&(struct cookie_query){.name = "web.service.local", .n = 3, .len = 8})));
+    assert_true(ends_with_cookie(send_query(&(struct cookie_query){.name = "web.service.local", .n = 3, .len = 24})));
 }
 
 /* A truncated response holds as many addresses as fit while leaving room for the cookie. */
@@ -240,7 +240,7 @@ static void truncated_response_includes_cookie(void **state)
         dns_fixture_add(&fixture, "many", &(struct test_instance){.id = id, .address = at});
     }
     dns_fixture_flush(&fixture);
-    size_t len = send_query(&(struct cookie_query){.name = "many.service.local", .n = 1, .len = 8});
+    size_t len = send_query(&(struct cookie_query){.name = "many.service.local", .n = 1, .len = 24});
     assert_true(ends_with_cookie(len));
     assert_in_range(len, DNS_UDP_MAX - 15, DNS_UDP_MAX);
     assert_true((fixture.packet[2] & DNS_TC >> 8) != 0);
@@ -249,7 +249,7 @@ static void truncated_response_includes_cookie(void **state)
 /* RFC 7873 section 5.4: a client may request a server cookie with an empty question section. */
 static void query_without_question_gets_cookie(void **state)
 {
-    assert_true(ends_with_cookie(send_query(&(struct cookie_query){.n = 1, .len = 8})));
+    assert_true(ends_with_cookie(send_query(&(struct cookie_query){.n = 1, .len = 8, .is_unverified = true})));
     assert_int_equal(rcode(), DNS_NOERROR);
     assert_int_equal(wire_get16(fixture.packet + 4), 0);
     assert_true(ends_with_cookie(send_query(&(struct cookie_query){.n = 1, .len = 24})));
@@ -295,7 +295,7 @@ int main(void)
         cmocka_unit_test(cookies_match_rfc_9018_vectors),
         cmocka_unit_test(cookie_is_valid_for_one_client_for_an_hour),
         cmocka_unit_test(secrets_are_lines_of_hexadecimal_digits),
-        ROW(client_cookie_gets_server_cookie),
+        ROW(server_cookie_is_renewed),
         ROW(first_query_keeps_its_cookie),
         ROW(invalid_cookie_length_is_formerr),
         ROW(only_the_first_cookie_counts),

@@ -13,10 +13,10 @@ import dns.rcode
 import pytest
 
 import hosts
-from dns_client import DnsClient
+from dns_client import DnsClient, extended_error
 from ports import free_port
 from tools import Tool
-from upstream import ADDRESS, ONCE, Upstream
+from upstream import ADDRESS, ONCE, Upstream, found
 from waiting import wait_until
 
 NAME = "web.service.local"
@@ -24,7 +24,8 @@ COOKIE = 10
 CLIENT_COOKIE = b"\1\2\3\4\5\6\7\10"
 OLD, NEW = "0123456789abcdef" * 2, "fedcba9876543210" * 2
 REMOTE, REMOTE_ROUTER = "198.51.100.7", "198.51.100.1/24"
-UNUSED_NETWORK = "192.0.2.0/24"
+LIMITED = {"dns.rate_limit_except": "192.0.2.0/24"}  # Local clients are then subject to rate limiting.
+FOREIGN_COOKIE = CLIENT_COOKIE + bytes(16)  # as another server has issued it
 
 KNOT = """server:
     listen: 127.0.0.1@{port}
@@ -53,8 +54,8 @@ def with_cookie(cookie, name=NAME, **more):
 
 
 def new_cookie(s):
-    """Returns the cookie that the server issues to a new client."""
-    cookie = cookie_in(s.dns.exchange(with_cookie(CLIENT_COOKIE)))
+    """Returns the cookie that the server issues in place of another server's."""
+    cookie = cookie_in(s.dns.exchange(with_cookie(FOREIGN_COOKIE)))
     assert len(cookie) == 24 and cookie.startswith(CLIENT_COOKIE + b"\1\0\0\0")
     return cookie
 
@@ -71,7 +72,7 @@ def is_valid(s, cookie):
 # ── cookies ──
 
 def test_dig_and_kdig_get_cookies(server):
-    s = server()
+    s = server(options=LIMITED)
     s.call("REGISTER", "web", "10.0.0.1", 80)
     cookie = re.search(r"^; COOKIE: ([0-9a-f]{48}) \(good\)$", s.dns.dig(NAME, "+cookie"), re.M).group(1)
     again = s.dns.dig(NAME, f"+cookie={cookie}")
@@ -81,13 +82,22 @@ def test_dig_and_kdig_get_cookies(server):
 
 
 @pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp"])
-def test_forwarded_answers_have_the_clients_cookie(server, tcp):
-    with Upstream() as u:
+@pytest.mark.parametrize("cookie", [CLIENT_COOKIE, FOREIGN_COOKIE], ids=["new", "has-server-cookie"])
+def test_exempt_client_gets_a_cookie_only_if_it_has_one(server, cookie, tcp):
+    def with_own_cookie(query):
+        response = found(query)
+        response.use_edns(options=[dns.edns.GenericOption(COOKIE, bytes(24)), dns.edns.EDEOption(0, "kept")])
+        return response
+
+    with Upstream(with_own_cookie) as u:
         s = server(options={"forward.upstreams": u.address, **ONCE})
-        for _ in range(2):  # the second response comes from the cache
-            answer = s.dns.exchange(with_cookie(CLIENT_COOKIE, "www.example.org"), tcp=tcp)
-            assert len(answer.answer) == 1 and is_valid(s, cookie_in(answer))
-        assert len(u.queries) == 1
+        s.call("REGISTER", "web", "10.0.0.1", 80)
+        local, forwarded, cached = (s.dns.exchange(with_cookie(cookie, name), tcp=tcp)
+                                    for name in (NAME, "www.example.org", "www.example.org"))
+        assert len(u.queries) == 1 and extended_error(forwarded) == (0, "kept")
+    for answer in (local, forwarded, cached):
+        cookies = [o.to_wire() for o in answer.options if o.otype == COOKIE]
+        assert answer.answer and [is_valid(s, c) for c in cookies] == ([] if cookie == CLIENT_COOKIE else [True])
 
 
 def test_each_server_generates_its_own_secret(server):
@@ -139,7 +149,7 @@ def test_cookies_interoperate_with_knot(server, tmp_path):
 @pytest.fixture
 def strict(server):
     """A server that limits unverified clients, including local ones, to one response per second."""
-    s = server(options={"dns.rate_limit": 1, "dns.rate_limit_except": UNUSED_NETWORK, "server.workers": 1})
+    s = server(options={"dns.rate_limit": 1, "server.workers": 1, **LIMITED})
     s.call("REGISTER", "web", "10.0.0.1", 80)
     return s
 
@@ -186,7 +196,7 @@ def test_dig_gets_its_answer_during_a_flood(strict):
 
 
 def test_client_with_a_cookie_is_not_rate_limited(strict):
-    cookie = new_cookie(strict)
+    cookie = cookie_in(strict.dns.exchange(with_cookie(CLIENT_COOKIE)))
     with flood(strict):
         for _ in range(100):
             answer = strict.dns.exchange(with_cookie(cookie))

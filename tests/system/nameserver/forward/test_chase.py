@@ -104,7 +104,7 @@ def daemon(module_server):
     ("db.dc2.service.local", "A", 1, "192.0.2.1"),
 ])
 def test_chain_is_completed(daemon, tcp, name, rdtype, n_cnames, expected):
-    with_cookie = {"use_edns": 0, "options": [dns.edns.GenericOption(10, b"12345678")]}
+    with_cookie = {"use_edns": 0, "options": [dns.edns.GenericOption(10, b"12345678" * 3)]}
     for edns in ({}, {}, with_cookie, with_cookie):  # Each second query finds the external part in the cache.
         response = daemon.query(name, rdtype, tcp=tcp, **edns)
         chain = response.resolve_chaining()

@@ -71,6 +71,26 @@ def test_query_flags_are_forwarded_but_edns_options_are_not(server):
         assert plain.edns == -1
 
 
+@pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp"])
+@pytest.mark.parametrize("reaction", ["ignores-opt", "formerr", "bare-formerr"])
+def test_upstream_without_edns(server, reaction, tcp):
+    """A client that has a server cookie drops responses without one."""
+    def respond(query):
+        is_rejected = query.edns >= 0 and reaction != "ignores-opt"
+        response = failed("FORMERR")(query) if is_rejected else found(query)
+        response.use_edns(False)
+        if is_rejected and reaction == "bare-formerr":
+            response.question = []
+        return response
+
+    with Upstream(respond) as u:
+        s = forwarding(server, u)
+        assert s.query_records("plain.example.org", tcp=tcp, use_edns=0) == [ADDRESS]
+        for _ in range(2):  # the second response comes from the cache
+            response = s.query(NAME, tcp=tcp, use_edns=0, options=[dns.edns.GenericOption(10, bytes(24))])
+            assert response.answer[0][0].address == ADDRESS and [o.otype for o in response.options] == [10]
+
+
 def test_failure_of_all_upstreams_is_logged(server):
     with Upstream(failed("REFUSED")) as refusing, Upstream(drop) as dead:
         dead.close()

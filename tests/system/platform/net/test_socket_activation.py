@@ -7,12 +7,7 @@ import sys
 
 from ports import free_port
 from waiting import TIMEOUT_S
-
-LAUNCHER = os.path.join(os.path.dirname(__file__), "with_sockets.py")
-
-
-def activated(*sockets):
-    return {"through": [sys.executable, LAUNCHER, *sockets, "--"]}
+from with_sockets import activated
 
 
 def test_inherited_sockets_are_used_and_preserved(server, tmp_path):

@@ -395,19 +395,16 @@ static void refusal_to_forward_gets_advice_by_its_cause(void **state)
     expect(doctor_forwarding, DOCTOR_WARNING, "SERVFAIL, EDE 23");
 }
 
-static void fallback_servers_of_the_resolver_command_need_not_know_the_domain(void **state)
+static void every_name_server_must_know_the_domain(void **state)
 {
     connect_to(LISTENING);
     add_name_server(OURS);
     add_name_server("10.0.0.1");
-    d.resolv.is_from_rollcall = true;
     respond((struct response){OURS, "service.local", .status = "NXDOMAIN"});
     expect(doctor_resolv, DOCTOR_ERROR, "Run `sudo rollcall resolver enable`");
     respond((struct response){OURS, "service.local", "NOERROR", .records = {SOA}});
     expect(doctor_resolv, DOCTOR_WARNING, "10.0.0.1 cannot resolve service.local (no response)");
     respond((struct response){"10.0.0.1", "service.local", .status = "NXDOMAIN"});
-    expect(doctor_resolv, DOCTOR_OK, "service.local");
-    d.resolv.is_from_rollcall = false;
     expect(doctor_resolv, DOCTOR_WARNING, "10.0.0.1 cannot resolve service.local (NXDOMAIN)");
 }
 
@@ -515,7 +512,7 @@ int main(void)
         TEST(upstreams_match_by_address_and_port),
         TEST(stalls_are_reported_with_their_cause),
         TEST(refusal_to_forward_gets_advice_by_its_cause),
-        TEST(fallback_servers_of_the_resolver_command_need_not_know_the_domain),
+        TEST(every_name_server_must_know_the_domain),
         TEST(advice_fits_the_local_resolver),
         TEST(other_error_is_summarized_by_its_text),
         TEST(service_domain_in_the_search_list_is_a_warning),

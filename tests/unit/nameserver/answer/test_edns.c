@@ -19,7 +19,7 @@ static const struct test_query web = {
 
 static const uint8_t nsid[] = {0, DNS_OPTION_NSID, 0, 0};
 static const uint8_t keepalive[] = {0, DNS_OPTION_KEEPALIVE, 0, 0};
-static const uint8_t client_cookie[] = {0, DNS_OPTION_COOKIE, 0, 8, 1, 2, 3, 4, 5, 6, 7, 8};
+static const uint8_t old_cookie[4 + COOKIE_MIN] = {0, DNS_OPTION_COOKIE, 0, COOKIE_MIN, 1, 2, 3};
 #define OPTIONS(bytes) .options = (bytes), .options_len = sizeof(bytes)
 
 static int setup(void **state)
@@ -87,9 +87,9 @@ static void keepalive_is_advertised_on_request_over_tcp(void **state)
 
 static void cookie_is_returned_if_the_server_has_a_secret(void **state)
 {
-    assert_string_equal(run(&(struct exchange){.query = web, OPTIONS(client_cookie)}), ANSWER);
+    assert_string_equal(run(&(struct exchange){.query = web, OPTIONS(old_cookie)}), ANSWER);
     assert_string_equal(run(&(struct exchange){.query = web, .cookies = &cookies}), ANSWER);
-    assert_string_equal(run(&(struct exchange){.query = web, OPTIONS(client_cookie), .cookies = &cookies}),
+    assert_string_equal(run(&(struct exchange){.query = web, OPTIONS(old_cookie), .cookies = &cookies}),
                         ANSWER "opt cookie\n");
 }
 
@@ -106,7 +106,7 @@ static void subnet_is_echoed_to_trusted_resolvers(void **state)
 
 static void records_make_room_for_the_required_options(void **state)
 {
-    static const uint8_t both[] = {0, DNS_OPTION_COOKIE, 0, 8, 1, 2, 3, 4, 5, 6, 7, 8, 0, DNS_OPTION_KEEPALIVE, 0, 0};
+    static const uint8_t both[8 + COOKIE_MIN] = {0, DNS_OPTION_KEEPALIVE, 0, 0, 0, DNS_OPTION_COOKIE, 0, COOKIE_MIN};
     trust_client();
     struct exchange x = {.query = web, OPTIONS(both), .cookies = &cookies};
     x.query.name = "big.t";
@@ -134,10 +134,10 @@ static void extended_error_is_omitted_if_it_does_not_fit(void **state)
 static void response_never_exceeds_the_buffer(void **state)
 {
     trust_client();
-    struct exchange x = {.query = web, OPTIONS(client_cookie), .cookies = &cookies};
-    x.cap = DNS_HEADER_LEN + 7 + 4 + DNS_OPT_LEN + sizeof(client_cookie);
+    struct exchange x = {.query = web, OPTIONS(old_cookie), .cookies = &cookies};
+    x.cap = DNS_HEADER_LEN + 7 + 4 + DNS_OPT_LEN + sizeof(old_cookie);
     assert_string_equal(run(&x), "NOERROR aa tc\n");
-    x.cap += COOKIE_OPTION_LEN - sizeof(client_cookie);
+    x.cap += COOKIE_OPTION_LEN - sizeof(old_cookie);
     assert_string_equal(run(&x), "NOERROR aa tc\nopt cookie\n");
     x.query.subnet = "10.1.2.0/24";
     assert_string_equal(run(&x), "NOERROR aa tc\nopt cookie\n");
@@ -168,8 +168,8 @@ static void limited_client_must_prove_its_address(void **state)
     assert_string_equal(run(&x), ANSWER "opt nsid node1\n");
     assert_string_equal(run(&x), "NOERROR tc\n");
 
-    x.options = client_cookie;
-    x.options_len = sizeof(client_cookie);
+    x.options = old_cookie;
+    x.options_len = sizeof(old_cookie);
     struct outcome out = exchange_run(&f, &x);
     assert_string_equal(out.text, "BADCOOKIE\nopt cookie\n");
     uint8_t full_cookie[COOKIE_OPTION_LEN];
@@ -306,7 +306,7 @@ static unsigned request_cookie(uint8_t cookie[COOKIE_LEN], uint16_t len, struct 
 static void cookie_request_fails_only_with_a_wrong_server_cookie(void **state)
 {
     uint8_t cookie[COOKIE_LEN] = {1, 2, 3};
-    assert_int_equal(request_cookie(cookie, COOKIE_CLIENT_LEN, NULL), DNS_NOERROR);
+    assert_int_equal(request_cookie(cookie, COOKIE_LEN, NULL), DNS_BADCOOKIE);
     assert_int_equal(request_cookie(cookie, COOKIE_LEN, NULL), DNS_NOERROR);
     assert_int_equal(request_cookie(cookie, COOKIE_MIN, NULL), DNS_BADCOOKIE);
     cookie[COOKIE_LEN - 1]++;

@@ -120,8 +120,7 @@ static void uncacheable_responses_are_not_cached(void **state)
 /* Negative caching of resolution failures (RFC 9520). */
 static void failure_is_cached_for_one_second(void **state)
 {
-    static const struct upstream cases[] = {
-        {.is_unresponsive = true}, {.is_closed = true}, {.rcode = DNS_SERVFAIL}, {.rcode = DNS_REFUSED}};
+    static const struct upstream cases[] = {{.is_unresponsive = true}, {.rcode = DNS_SERVFAIL}, {.rcode = DNS_REFUSED}};
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         setup(i % 2 == 0 ? 1 << 20 : 0, 0);
         u.servers[0] = cases[i];

@@ -1,6 +1,6 @@
 """Starts a program with socket activation, as a service manager would:
 
-    python3 with_sockets.py udp:127.0.0.1:53 tcp:127.0.0.1:53 unix:/run/x.sock -- rollcalld ...
+    python3 with_sockets.py udp:127.0.0.1:53 tcp:127.0.0.1:53 unix:/run/x.sock fd:7 -- rollcalld ...
 """
 
 import fcntl
@@ -14,8 +14,17 @@ KINDS = {"udp": (socket.AF_INET, socket.SOCK_DGRAM), "tcp": (socket.AF_INET, soc
          "unix": (socket.AF_UNIX, socket.SOCK_STREAM)}
 
 
+def activated(*sockets, through=()):
+    """Returns the arguments `through` and `pass_fds` of a Server. A socket is an address as above, or an open one."""
+    words = [s if isinstance(s, str) else f"fd:{s.fileno()}" for s in sockets]
+    return {"through": [*through, sys.executable, __file__, *words, "--"],
+            "pass_fds": [s.fileno() for s in sockets if not isinstance(s, str)]}
+
+
 def opened(text):
     kind, _, address = text.partition(":")
+    if kind == "fd":
+        return socket.socket(fileno=int(address))
     s = socket.socket(*KINDS[kind])
     host, _, port = address.rpartition(":")
     s.bind(address if kind == "unix" else (host, int(port)))

@@ -1,0 +1,165 @@
+"""rollcall-relay answers the queries that the local resolver leaves in their common sockets."""
+
+import contextlib
+import os
+import signal
+import subprocess
+import time
+from pathlib import Path
+
+import dns.edns
+import dns.message
+import dns.rrset
+import pytest
+
+import hosts
+from dns_client import DnsClient, flags
+from lone_host import LoneHost
+from tools import built_in_path
+from upstream import Upstream, drop, failed, found
+from waiting import sometimes
+from with_sockets import activated, opened
+
+pytestmark = pytest.mark.skipif(hosts.skip_reason() is not None, reason=str(hosts.skip_reason()))
+
+LISTEN = "127.0.0.80:53"
+OWN, SERVERS = ("10.77.0.53", "10.77.0.54"), ("10.77.0.11", "10.77.0.12")
+WEB, EXTERNAL = "web.Service.local", "www.Example.org"
+both_transports = pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp"])
+
+
+def mount_routes(program, directory):
+    """Returns a wrapper command under which the relay finds its routes in `directory`. An overlay provides the mount
+    point, which this machine may lack."""
+    target = Path(built_in_path(program, "/resolver/routes")).parent
+    base = next(path for path in target.parents if path.exists())
+    (directory / "overlay" / target.relative_to(base)).mkdir(parents=True)
+    return ["unshare", "--mount", "sh", "-ec", f"mount -t overlay none -o lowerdir={directory}/overlay:{base} {base}\n"
+            f'mount --bind {directory} {target}; exec "$@"', "sh"]
+
+
+class Relay(DnsClient):
+    """A host on which only the relay reads the sockets. Each upstream resolves all names to its own address."""
+
+    def __init__(self, stack, directory):
+        super().__init__(LISTEN)
+        host = stack.enter_context(contextlib.closing(LoneHost(str(directory))))
+        stack.enter_context(host)
+        self.upstreams = {address: stack.enter_context(Upstream(lambda q, a=address: found(q, a), address, 53))
+                          for address in OWN + SERVERS}
+        (directory / "resolv.conf").write_text("nameserver 127.0.0.80\nnameserver 169.254.80.53\n" +
+                                               "".join(f"#rollcall: nameserver {address}\n" for address in OWN))
+        self.routes = directory / "routes"
+        self.routes.write_text("".join(f"server {address} 53\n" for address in SERVERS) + "domain service.local\n")
+        self.sockets = [stack.enter_context(opened(f"{kind}:{LISTEN}")) for kind in ("udp", "tcp")]
+        for s in self.sockets:
+            s.setblocking(False)  # as NonBlocking= does in the units
+        program = Path(os.environ["ROLLCALLD"]).with_name("rollcall-relay")
+        start = activated(*self.sockets, through=[*mount_routes(program, directory), *host.wrapper])
+        self.process = subprocess.Popen([*start["through"], program], pass_fds=start["pass_fds"],
+                                        start_new_session=True)
+        stack.callback(self.process.wait)
+        stack.callback(os.killpg, self.process.pid, signal.SIGKILL)
+        self.query("ready.example.org")
+
+    def responds_within(self, seconds, name, address, tcp=False):
+        start = time.monotonic()
+        assert self.query_records(name, tcp=tcp) == [address]
+        return time.monotonic() - start < seconds
+
+
+@pytest.fixture
+def relay(tmp_path):
+    with contextlib.ExitStack() as stack:
+        yield Relay(stack, tmp_path)
+
+
+@both_transports
+def test_relay_answers_only_while_the_resolver_does_not(relay, server, tcp):
+    def resolver_answers_alone():
+        end = time.monotonic() + 1
+        while time.monotonic() < end:
+            if relay.query_records(WEB, tcp=tcp) != ["10.0.0.1"]:
+                return False
+        return True
+
+    s = server(dns=LISTEN, **activated(*relay.sockets))
+    s.call("REGISTER", "web", "10.0.0.1", 80)
+    sometimes(resolver_answers_alone)
+    s.signal(signal.SIGSTOP)
+    assert relay.query_records(WEB, tcp=tcp) == [SERVERS[0]]
+    s.signal(signal.SIGCONT)
+    sometimes(resolver_answers_alone)
+    s.kill()
+    sometimes(lambda: relay.responds_within(1, WEB, SERVERS[0], tcp))
+
+
+@both_transports
+@pytest.mark.parametrize("handler", [drop, failed("REFUSED")], ids=["dead", "refusing"])
+def test_next_upstream_takes_over(relay, handler, tcp):
+    for name, upstreams, seconds in ((WEB, SERVERS, 1), (EXTERNAL, OWN, 2)):
+        assert relay.query_records(name, tcp=tcp) == [upstreams[0]]
+        relay.upstreams[upstreams[0]].handler = handler
+        sometimes(lambda: relay.responds_within(seconds, name, upstreams[1], tcp))
+
+
+def test_service_names_go_only_to_the_servers(relay):
+    for address in SERVERS:
+        relay.upstreams[address].close()
+    assert relay.rcode(WEB) == "SERVFAIL" and relay.query_records(EXTERNAL) == [OWN[0]]
+
+
+def test_slow_name_resolves(relay):
+    """A later name server may not know the name."""
+    relay.upstreams[OWN[0]].handler = lambda query: time.sleep(1.3) or found(query, OWN[0])
+    for address in (OWN[1], *SERVERS):
+        relay.upstreams[address].handler = failed("NXDOMAIN")
+    assert relay.query_records(EXTERNAL) == [OWN[0]]
+
+
+def test_denial_of_a_later_upstream_counts_if_the_first_is_dead(relay):
+    relay.upstreams[OWN[0]].handler = drop
+    relay.upstreams[OWN[1]].handler = failed("NXDOMAIN")
+    assert relay.rcode(EXTERNAL) == "NXDOMAIN"
+
+
+def test_large_response_is_truncated(relay):
+    def respond(query):
+        response = dns.message.make_response(query)
+        response.answer.append(dns.rrset.from_text_list(query.question[0].name, 60, "IN", "A", addresses))
+        return response
+
+    addresses = [f"10.0.0.{n}" for n in range(60)]
+    relay.upstreams[SERVERS[0]].handler = respond
+    assert "tc" in flags(relay.query(WEB))
+    assert len(relay.query_records(WEB, tcp=True)) == len(relay.query_records(WEB, use_edns=0, payload=1232)) == 60
+
+
+def test_client_keeps_its_letter_case_and_gets_no_cookie(relay):
+    def respond(query):
+        response = found(query)
+        response.use_edns(options=[cookie])
+        return response
+
+    cookie = dns.edns.GenericOption(10, bytes(24))
+    relay.upstreams[OWN[0]].handler = respond
+    response = relay.query(EXTERNAL, use_edns=0, options=[dns.edns.GenericOption(10, bytes(8))])
+    assert response.question[0].name.to_text() == f"{EXTERNAL}." and response.answer and not response.options
+
+
+def test_garbage_is_ignored(relay):
+    query = dns.message.make_query("garbage.example.org", "A")
+    with relay.udp_socket() as datagrams, relay.tcp() as silent:
+        silent.send_raw(b"\xff")
+        for packet in (b"", b"\1", b"\x7f" * 600, query.to_wire()[:-5], found(query).to_wire()):
+            datagrams.send(packet)
+            with relay.tcp() as stream:
+                stream.send(packet)
+                assert stream.is_closed()
+        assert relay.query_records(EXTERNAL) == relay.query_records(EXTERNAL, tcp=True) == [OWN[0]]
+    assert "garbage.example.org." not in relay.upstreams[OWN[0]].names()
+
+
+def test_relay_does_not_wait_for_a_disabled_resolver(relay):
+    relay.routes.unlink()
+    sometimes(lambda: all(relay.responds_within(0.15, name, OWN[0]) for name in (EXTERNAL, WEB)))
