@@ -25,7 +25,7 @@ struct row {
     uint32_t n_services; /* If above 1, each query picks a random service. Each service has n_instances. */
     uint32_t n_instances;
     uint16_t type;
-    bool has_edns, is_tcp, is_missing, has_cookie, is_cookie_answered;
+    bool has_edns, is_tcp, is_missing, has_cookie;
     bool is_out_of_zone; /* Query an out-of-zone name that is in the forwarder's cache. */
     bool has_regions;    /* Use four regions with n_instances each. All clients are in one region. */
     bool has_spillover;  /* Half of the instances in the clients' region are unhealthy. */
@@ -40,8 +40,6 @@ static const struct row rows[] = {
     {"a-1", .n_instances = 1, .type = DNS_A},
     {"a-1-edns", .n_instances = 1, .type = DNS_A, .has_edns = true},
     {"a-1-cookie", .n_instances = 1, .type = DNS_A, .has_edns = true, .has_cookie = true},
-    {"a-1-cookie-answered", .n_instances = 1, .type = DNS_A, .has_edns = true, .has_cookie = true,
-     .is_cookie_answered = true},
     {"a-1-short-name", .service = "web", .n_instances = 1, .type = DNS_A},
     {"a-3", .n_instances = 3, .type = DNS_A},
     {"a-10", .n_instances = 10, .type = DNS_A},
@@ -254,7 +252,7 @@ static void prepare(struct bench *b)
             (struct answer_item){.packet = packet,
                                  .len = len,
                                  .cap = b->cap,
-                                 .client = {b->row->is_cookie_answered ? &cookies : NULL, address, is_v6 ? 16 : 4},
+                                 .client = {&cookies, address, is_v6 ? 16 : 4},
                                  .path = {.port = 1},
                                  .out_of_zone = b->row->is_out_of_zone ? OUT_OF_ZONE_FORWARDED : OUT_OF_ZONE_REFUSED};
     }

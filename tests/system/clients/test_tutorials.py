@@ -67,6 +67,8 @@ def test_terminal_refuses_to_stop_the_host(terminal, command):
 def test_readme(terminal, guide):
     guide.take("agent or client")  # a diagram
     terminal.start_server()
+    guide.go_to("getent")
+    terminal.write("/etc/resolv.conf", "nameserver 127.0.0.1")  # in place of `rollcall resolver enable`
     guide.finish()
 
 
