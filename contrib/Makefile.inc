@@ -54,9 +54,11 @@ rollcall-resolver: $(resolver_parts) Makefile
 	$(AM_V_GEN)$(join_parts) $(resolver_parts) > $@.new && chmod +x $@.new && mv $@.new $@
 
 # These targets need root and a Debian mirror. The scripts list their variables.
-.PHONY: check-packages check-cluster check-container check-arm64 check-oldest
+.PHONY: check-packages check-cluster check-resolver check-container check-arm64 check-oldest
 check-cluster:
 	$(srcdir)/tests/install/cluster
+check-resolver:
+	$(srcdir)/tests/install/resolver
 check-packages:
 	$(srcdir)/tests/install/packages
 check-container:
