@@ -656,6 +656,16 @@ static bool are_all_probes(const struct forward *f, const struct list *attempts)
     return !list_is_empty(attempts);
 }
 
+/* Ends the earlier attempts of the same query at the same upstream, on other sockets. */
+static void close_earlier_attempts(struct forward *f, const struct forward_attempt *failed)
+{
+    for (size_t i = 0; i < FORWARD_OPEN_MAX; i++) {
+        struct forward_attempt *other = &failed->inflight->attempts[i];
+        if (other->is_open && other->server == failed->server && other->sock != failed->sock)
+            attempt_close(f, other, false);
+    }
+}
+
 void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
 {
     struct forward_socket *socket = &f->sockets[sock];
@@ -677,6 +687,8 @@ void forward_socket_failed(struct forward *f, uint32_t sock, uint64_t now_ms)
         attempt_remove(f, attempt);
         if (socket->is_tcp) /* If TCP was forced, return to UDP, on a port that the attacker has not found. */
             attempt->inflight->force_tcp = false;
+        else /* An upstream that has stopped will not answer what it had received before. */
+            close_earlier_attempts(f, attempt);
         if (!has_unexpired_attempt(attempt->inflight))
             forward_attempt_next(f, attempt->inflight, now_ms);
     }

@@ -77,6 +77,19 @@ static void negative_response_of_a_spare_waits(void **state)
     assert_int_equal(u.n_responses, 2);
 }
 
+static void negative_response_does_not_wait_for_an_upstream_that_has_stopped(void **state)
+{
+    setup(2);
+    u.servers[1].rcode = DNS_NXDOMAIN;
+    u.servers[0].is_unresponsive = true;
+    resolve("missing", 500);
+    u.servers[0].is_unresponsive = false;
+    u.servers[0].is_closed = true;
+    upstreams_run(&u, 1000);
+    assert_int_equal(u.n_responses, 1);
+    assert_int_equal(u.response[3] & DNS_RCODE_MASK, DNS_NXDOMAIN);
+}
+
 static void error_of_a_spare_waits(void **state)
 {
     setup(2);
@@ -231,6 +244,7 @@ int main(void)
         TEST(ordered_upstreams_fail_over_and_back),
         TEST(response_of_a_spare_is_cached_briefly),
         TEST(negative_response_of_a_spare_waits),
+        TEST(negative_response_does_not_wait_for_an_upstream_that_has_stopped),
         TEST(error_of_a_spare_waits),
         TEST(dead_upstream_delays_only_the_first_negative_response),
         TEST(preferred_upstream_gets_a_quarter_of_a_short_timeout),
