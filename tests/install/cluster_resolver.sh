@@ -66,6 +66,7 @@ resolves_all() { # UPSTREAM
     succeeds resolves_at_once www.example.com "$1"
     fails prints . on d sh -c 'grep ^nameserver /etc/resolv.conf | grep -v " 127\\.0\\.0\\.\\| 169\\.254\\.80\\."'
 }
+resolves_in_container() { succeeds prints "^$1\$" on d dig +short @169.254.80.53 www.example.com; }
 # The packets of d to these servers vanish.
 cut_off() { for server; do ip -n d neighbour replace "$server" lladdr 02:00:00:00:09:09 dev eth0 nud permanent; done; }
 has_own_resolver() { # UPSTREAM
@@ -113,7 +114,9 @@ test_owner() {
     succeeds on d sh -c "$apt purge rollcall-client"
     printed 'keys and tokens stay in /etc/rollcall/cluster'
     has_own_resolver "$upstream"
-    succeeds prints "^$upstream$" on d dig +short @169.254.80.53 www.example.com # as a running container does
+    resolves_in_container "$upstream"
+    succeeds on d sh -ec "dpkg -r rollcall-server-core; dpkg -i /srv/rollcall-server-core_*.deb"
+    resolves_in_container "$upstream"
     discard_d
 }
 

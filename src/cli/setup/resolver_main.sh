@@ -62,7 +62,7 @@ command_enable() {
     check_resolver_options
     step "point the resolver at rollcall, and verify it" enable_resolver
     conclude "Names in ${resolver_domains[0]:-} now resolve through ${name_servers[0]:-}."
-    ! has_container_engine || conclude "Containers that are already running need a restart to use it."
+    ! has_container_engine || conclude "Restart any containers that were started before it was first enabled."
 }
 
 command_disable() {
