@@ -146,7 +146,7 @@ def test_a_silent_agent_is_treated_like_a_silent_rollcall_run(server, start_agen
     wait_served(s, "last", "127.0.0.2")
     agent.kill()
     wait_served(s, "web", "127.0.0.3")
-    assert "no renewal for 1s" in s.log()
+    assert "event=client_silent" in s.log() and "tcp://: connection refused" in s.log()
     assert served(s, "last") == ["127.0.0.2"]
     before = len(s.log())
     failing = {"http": f"http://{target.endpoint}/200?delay=0.3", "expect": 204, "interval": "1h"}

@@ -105,7 +105,7 @@ def test_a_blocked_port_removes_no_working_instance(site):
     assert "blocked registration port" in site.alerts()["registration"]["reason"]
     assert "3 silent" in site.cli("ls")
     for command in "ls", "explain":
-        assert "its client is silent, so only its port can speak for it" in site.cli(command, "web")
+        assert "the server hears no client at all, but its port is open" in site.cli(command, "web")
     assert re.search(r"passing +agent:\S+ .*\(at least \d+s old\)", site.cli("ls", "web"))
     assert "critical, served as last resort" in site.cli("ls", "portless")
     assert re.search(r"cannot probe it; .* not been heard for at least \d+s", site.cli("explain", "portless"))
