@@ -76,8 +76,8 @@ static enum finding judge_silence(const struct evidence *ev)
         return FINDING_LAST_REPORT;
     if (ev->probed.sign != SIGN_ABSENT)
         return FINDING_NONE;
-    if (ev->port.sign == SIGN_SUCCESS &&
-        ev->sighted_ms < SIGHTED_MS) /* All are silent, so that is no mark against it. */
+    bool are_all_silent = ev->sighted_ms < SIGHTED_MS; /* The silence of its own client then says nothing about it. */
+    if (ev->port.sign == SIGN_SUCCESS && are_all_silent)
         return FINDING_UNHEARD;
     if (ev->port.sign == SIGN_PENDING && ev->previous == FINDING_UNHEARD)
         return FINDING_UNHEARD;

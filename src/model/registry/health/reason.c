@@ -18,10 +18,16 @@ static int find_worst(const struct instance_checks *checks)
     return worst;
 }
 
+/* `k` is a result of find_worst. */
+static bool is_critical(const struct instance_checks *checks, int k)
+{
+    return k >= 0 && checks->states[k].status == CHECK_CRITICAL;
+}
+
 /* Returns whether the check's own result explains a failure better than the silence of the client does. */
 static bool is_telling(const struct instance_checks *checks, int k)
 {
-    if (k < 0 || checks->states[k].status != CHECK_CRITICAL)
+    if (!is_critical(checks, k))
         return false;
     return checks->specs[k].is_delegated || checks->states[k].kind == FAILURE_REFUSED;
 }
@@ -51,18 +57,12 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
     return out;
 }
 
-static bool has_critical_check(const struct instance_checks *checks)
-{
-    int worst = find_worst(checks);
-    return worst >= 0 && checks->states[worst].status == CHECK_CRITICAL;
-}
-
 char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_MAX])
 {
     const struct instance *i = change->u.change.instance;
     bool has_only_remote_checks = i->owner != NULL && instance_n_checks(i) == 0;
     bool is_from_overlay = i->overlaid == STATE_CRITICAL || finding_rules[i->finding].is_from_silence;
-    bool is_unexplained = is_from_overlay && !instance_is_overdue(i) && !has_critical_check(i->checks);
+    bool is_unexplained = is_from_overlay && !instance_is_overdue(i) && !is_critical(i->checks, find_worst(i->checks));
     if (change->u.change.reason != NULL)
         snprintf(out, CHECKS_REASON_MAX, "%s", change->u.change.reason);
     else if (i->owner != NULL && i->owner->is_down)
