@@ -152,6 +152,7 @@ static int connect_and_sync(struct keepalive *k, struct err *e)
 int keepalive_step(struct keepalive *k)
 {
     struct err e = {.code = 0};
+    (void)!lease_client_tend(&k->client, &e); /* The renewal that a failure causes reports it, if it lasts. */
     if (clock_mono_ms() < k->client.due_ms)
         return CLI_OK;
     bool is_renewal = k->lease.is_registered;

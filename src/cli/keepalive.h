@@ -2,8 +2,8 @@
  *
  *     keepalive_init(&k, cli, &registration, stdout);
  *     for (;;) {
- *         status = keepalive_step(&k);             // registers or renews if due; only permanent errors are returned
- *         signo = signals_wait(k.client.due_ms);   // the caller handles signals here
+ *         status = keepalive_step(&k);                           // only permanent errors are returned
+ *         signo = signals_wait(lease_client_next_ms(&k.client)); // the caller handles signals here
  *     }
  *     keepalive_end(&k, false); */
 #ifndef CLI_KEEPALIVE_H
@@ -33,7 +33,7 @@ struct keepalive {
 
 /* Prepares to register at the first keepalive_step. Borrows the arguments and does not connect yet. */
 void keepalive_init(struct keepalive *k, struct cli *cli, const struct registration *r, FILE *messages);
-/* Registers or renews if k->client.due_ms has been reached, and sets the next such time. Returns CLI_OK, also after a
+/* Registers, renews or sends a heartbeat if that is due, and sets the next such time. Returns CLI_OK, also after a
  * failure that will be retried. Prints a permanent error and returns its exit status. */
 int keepalive_step(struct keepalive *k);
 /* Drains the instance, sets k->safe_ms, and ends the renewals. Errors are printed and otherwise ignored. */

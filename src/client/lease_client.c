@@ -69,6 +69,8 @@ static void handle_reply(struct lease_round *r, struct lease *l, enum lease_requ
     struct lease_client *c = r->owner;
     enum lease_outcome outcome = lease_on_reply(l, request, reply);
     r->has_success |= reply->type != REPLY_ERROR;
+    if (outcome == OUTCOME_REGISTERED || c->heartbeat_ms == UINT64_MAX)
+        c->heartbeat_ms = 0;
     if (outcome == OUTCOME_REGISTERED)
         c->renew_ms = clock_earlier(c->renew_ms, lease_interval_ms(l));
     else if (outcome == OUTCOME_REFUSED)
@@ -174,7 +176,8 @@ int lease_client_open(struct lease_client *c, struct err *e)
     choose_server(c);
     LIST_FOR_EACH (struct lease, l, &c->leases, link)
         l->is_registered = false;
-    c->due_ms = 0;
+    c->due_ms = c->heartbeat_ms = 0;
+    c->is_leaving = false;
     limit_timeout(c);
     int rc = client_open(&c->client, e);
     c->has_chosen = rc != ERR_IO; /* If no server has responded, the choice was blind. */
@@ -212,7 +215,9 @@ int lease_client_sync(struct lease_client *c, struct err *e)
         rc = e->code;
         must_fail_over = should_fail_over(&r);
     }
-    if (must_fail_over && c->client.fd >= 0)
+    if (must_fail_over && r.trouble.code == ERR_UNAVAILABLE)
+        c->is_leaving = true;
+    else if (must_fail_over && c->client.fd >= 0)
         client_failover(&c->client);
     if (rc != 0)
         return rc;
@@ -225,6 +230,44 @@ int lease_client_sync(struct lease_client *c, struct err *e)
     if (is_renewal || next_ms < c->due_ms) /* A new lease may be shorter than the others. */
         c->due_ms = next_ms;
     return 0;
+}
+
+/* Returns the HOLDER of the instances that the server has, or NULL. They all have the same. */
+static const char *served_holder(const struct lease_client *c)
+{
+    LIST_FOR_EACH (const struct lease, l, &c->leases, link)
+        if (l->goal == LEASE_SERVED && l->may_be_on_server && l->names_holder)
+            return l->holder;
+    return NULL;
+}
+
+int lease_client_tend(struct lease_client *c, struct err *e)
+{
+    if (c->is_leaving && c->client.fd >= 0 && clock_mono_ms() >= c->due_ms)
+        client_failover(&c->client);
+    if (c->client.fd < 0 || clock_mono_ms() < c->heartbeat_ms)
+        return 0;
+    c->heartbeat_ms = UINT64_MAX;
+    const char *holder = served_holder(c);
+    if (holder == NULL || c->client.feature_level < FEATURE_HEARTBEAT)
+        return 0;
+    struct reply reply;
+    uint64_t sent_ms = clock_mono_ms();
+    int rc = client_call(&c->client, (const char *const[]){"HEARTBEAT", holder}, 2, &reply, e);
+    if (rc != 0) {
+        c->n_unanswered++;
+        c->due_ms = 0;
+        return rc;
+    }
+    if (reply.number > 0)
+        c->heartbeat_ms = sent_ms + (uint64_t)reply.number;
+    reply_fini(&reply);
+    return 0;
+}
+
+uint64_t lease_client_next_ms(const struct lease_client *c)
+{
+    return c->client.fd >= 0 ? clock_earlier(c->due_ms, c->heartbeat_ms) : c->due_ms;
 }
 
 void lease_client_back_off(struct lease_client *c)

@@ -1,7 +1,9 @@
 /* Keeps a set of leases (lease.h) at their goals over one connection: pipelines their requests, times the renewals,
  * fails over between servers, and backs off. `rollcall run`, `register --keep` and the agent use it like this:
  *
- *     at c.due_ms, and after changing a lease:
+ *     at lease_client_next_ms(&c):
+ *         rc = lease_client_tend(&c, &e);
+ *     then at c.due_ms, and after changing a lease:
  *         if (c.client.fd < 0)
  *             lease_client_reload(&c), rc = lease_client_open(&c, &e);
  *         if (rc == 0)
@@ -42,12 +44,14 @@ struct lease_client {
     struct client_options options;
     struct client client;
     struct backoff backoff;
-    uint64_t due_ms;   /* clock_mono_ms of the next renewal or, without a connection, of the next attempt */
+    uint64_t due_ms;       /* clock_mono_ms of the next renewal or, without a connection, of the next attempt */
+    uint64_t heartbeat_ms; /* clock_mono_ms of the next HEARTBEAT, or UINT64_MAX until the next sync */
     uint64_t renew_ms; /* the interval that the shortest lease needs; UINT64_MAX at first, and the user may lower it */
     uint32_t timeout_ms; /* the upper limit of options.timeout_ms; the user may lower it */
     size_t n_unanswered; /* servers that have failed to reply since the latest prompt renewal */
     size_t used_index;   /* the server of the latest successful renewal, or SIZE_MAX */
     bool has_chosen;     /* client_choose_server has run since then. */
+    bool is_leaving;     /* The server is unavailable, and gets only heartbeats until the next attempt. */
     bool has_refusal;    /* The server has refused a request since the latest renewal began. */
 };
 
@@ -59,8 +63,13 @@ void lease_client_reload(struct lease_client *c);
 /* Connects like client_open, which reads the token and the CA again. The next sync registers every instance again. */
 int lease_client_open(struct lease_client *c, struct err *e) MUST_CHECK;
 /* Sends what has changed. From c->due_ms on, also renews and retries everything. Returns 0 even if the server refuses
- * single instances. After an error, the connection stays open only if another server would be of no help. */
+ * single instances. After an error, the connection stays open only if the server is merely unavailable. */
 int lease_client_sync(struct lease_client *c, struct err *e) MUST_CHECK;
+/* Sends a HEARTBEAT if one is due, by whose absence the server notices a dead host early, and leaves an unavailable
+ * server when the next attempt is due. After an error, the connection is closed and that attempt is due at once. */
+int lease_client_tend(struct lease_client *c, struct err *e) MUST_CHECK;
+/* Returns the clock_mono_ms of the next heartbeat, renewal or attempt. */
+uint64_t lease_client_next_ms(const struct lease_client *c);
 /* Sets c->due_ms for the next attempt after a failure, early enough to save the leases. */
 void lease_client_back_off(struct lease_client *c);
 /* Syncs for a client that is about to stop and cannot back off. After a failure or a refusal, it tries one new

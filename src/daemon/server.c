@@ -290,6 +290,7 @@ static int make_core(struct server *s)
         .store_vtable = s->store_vtable,
         .store = s->store,
         .first_revision = revision,
+        .seed = random_u64(),
     };
     struct core_callbacks callbacks = {.arg = s,
                                        .probe = on_probe,

@@ -81,11 +81,11 @@ bench-migration: rollcalld
 
 .PHONY: bench-agent
 bench-agent: rollcalld rollcall rollcall-agent
-	$(with_engines) $(bench_run) agent
+	$(with_engines) $(bench_run) agent heartbeats
 
 # Requires root. The PID namespace ends all programs of the benchmark if it is killed.
 .PHONY: bench-failover
-bench-failover: rollcalld rollcall
+bench-failover: rollcalld rollcall rollcall-agent
 	$(srcdir)/tests/lib/peers "$(PEERS)" consul
 	ROLLCALL_TEST_PEERS="$(PEERS)" unshare --pid --mount-proc --fork --kill-child -- $(bench_run) failover virtual
 

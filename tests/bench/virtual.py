@@ -19,10 +19,10 @@ import machine
 import report
 import servers
 import tools
-from failover.clients import DIRECT, ClientHost, compile_java
+from failover.clients import ALL_CLIENTS, DIRECT, ClientHost, compile_java
 from failover.network import Network
 from failover.summary import with_range
-from failover.systems import HTTP, Consul, ConsulAgents, Rollcall
+from failover.systems import HTTP, Consul, ConsulAgents, Rollcall, RollcallAgents, RollcallCluster
 from failover.trial import LEAD_S
 from rollcall_server import Server
 from virtual_host import Rules
@@ -36,12 +36,17 @@ CONSUL, PLAIN, VIRTUAL = "Consul 10 s", "plain name", "virtual name"
 ONE, TWO = ("198.18.0.10",), ("198.18.0.10", "198.18.0.11")
 CRASH, DEAD_HOST, REPLACE, PORTS = "crash", "dead-host", "replace", "ports"
 
-Row = collections.namedtuple("Row", "title client event addresses goal")
-ROWS = (Row("Java with its default cache; crash", "java", CRASH, ONE, 3),
-        Row("A program that resolves once; dead host", "once", DEAD_HOST, ONE, 15),
-        Row("nginx `upstream`; all instances replaced", "nginx-upstream", REPLACE, ONE, 0),
-        Row("Java; instances on different ports", "java", PORTS, ONE, 0),
-        Row("Python, which tries both of two addresses; crash", "python", CRASH, TWO, 0))
+# `goals` is {client: the most requests that may fail under the virtual name}.
+Row = collections.namedtuple("Row", "title event addresses goals servers has_agents", defaults=(Rollcall, False))
+AGENT_CLIENTS = ("curl", "python", "java", "nginx-upstream", "haproxy-static")
+ROWS = (Row("crash", CRASH, ONE, {"java": 3}),
+        Row("dead host", DEAD_HOST, ONE, {"once": 15}),
+        Row("dead host, with agents", DEAD_HOST, ONE, dict.fromkeys(AGENT_CLIENTS, 6), Rollcall, True),
+        Row("dead host, with agents and a cluster", DEAD_HOST, ONE, dict.fromkeys(AGENT_CLIENTS, 9), RollcallCluster,
+            True),
+        Row("all instances replaced", REPLACE, ONE, {"nginx-upstream": 0}),
+        Row("instances on different ports", PORTS, ONE, {"java": 0}),
+        Row("crash, with two addresses", CRASH, TWO, {"python": 0}))
 SHARES = f"""import sys, urllib.request
 opener = urllib.request.build_opener(urllib.request.ProxyHandler({{}}))
 print(*(opener.open("http://" + sys.argv[1]).read().decode().strip() for _ in range({N_CONNECTIONS})))"""
@@ -61,19 +66,23 @@ class Trial:
         agents = ConsulAgents(network) if has_consul else None
         network.start_backends(network.backends, self.ports)
         addresses = ", ".join(f"{address}:80" for address in row.addresses)
-        ours = Rollcall(network, cleanup, config=f"[service http]\nvirtual = {addresses}\n")
+        service = RollcallAgents.service(HTTP) if row.has_agents else HTTP.lower()
+        ours = row.servers(network, cleanup, config=f"[service {service}]\nvirtual = {addresses}\n")
+        if row.has_agents:
+            ours = RollcallAgents(ours)
+        survivors = ours.name_servers[-1:]
         self.systems = [ours]
-        self.names = {PLAIN: Name(PLAIN, ours.name, ours.name_servers),
-                      VIRTUAL: Name(VIRTUAL, lambda check: f"virtual.{ours.name(check)}", ours.name_servers)}
+        self.names = {PLAIN: Name(PLAIN, ours.name, survivors),
+                      VIRTUAL: Name(VIRTUAL, lambda check: f"virtual.{ours.name(check)}", survivors)}
         if has_consul:
             agents.join()
             self.systems.append(Consul(agents, CONSUL))
             self.names[CONSUL] = self.systems[-1]
-        self.hosts = {title: ClientHost(host, DIRECT, [name], [row.client], PERIOD_MS)
+        self.hosts = {title: ClientHost(host, DIRECT, [name], row.goals, PERIOD_MS)
                       for host, (title, name) in zip(network.clients, self.names.items())}
         host = self.hosts[VIRTUAL].host
         host.ip(f"route add default via {network.rollcall_host.address}")
-        self.rules = Rules(host, f"{network.rollcall_host.address}:5380", directory)
+        self.rules = Rules(host, f"{survivors[0].address}:5380", directory)
         cleanup.callback(self.rules.close)
 
     def register(self, backends, is_new):
@@ -118,8 +127,8 @@ class Trial:
                 network.processes[host].kill()
 
     def failures(self, seconds, classes):
-        """Returns {title: the number of requests that failed or were slow}, from before the event until `seconds` after
-        its end."""
+        """Returns {(client, title): the number of requests that failed or were slow}, from before the event until
+        `seconds` after its end."""
         clients = self.hosts.values()
         for client in clients:
             client.start(classes)
@@ -136,12 +145,11 @@ class Trial:
         result = {}
         for title, client in self.hosts.items():
             client.wait()
-            requests, = client.requests().values()
-            counted = [request for request in requests if since <= request.start < until]
-            if len(counted) < 0.9 * seconds * 1000 / PERIOD_MS:
-                raise machine.Failure(f"{self.row.title}: only {len(counted)} requests to the {title}")
-            in_flight = [request for request in requests if since - PERIOD_MS / 1000 <= request.start < since]
-            result[title] = sum(request.backend is None for request in counted + in_flight)
+            for (program, _, _), requests in client.requests().items():
+                counted = [request for request in requests if since - PERIOD_MS / 1000 <= request.start < until]
+                if len(counted) < 0.9 * seconds * 1000 / PERIOD_MS:
+                    raise machine.Failure(f"{self.row.title}: only {len(counted)} requests to the {title}")
+                result[program, title] = sum(request.backend is None for request in counted)
         return result
 
 
@@ -198,8 +206,10 @@ def text(args, titles, failures, shares, changes):
     goals = report.Goals()
     rows = []
     for row in ROWS:
-        rows.append([row.title, *(with_range([run[title] for run in failures[row]], 0) for title in titles)])
-        goals.at_most(row.title, max(run[VIRTUAL] for run in failures[row]), row.goal, "{:.0f}")
+        for client, goal in row.goals.items():
+            case, runs = f"{ALL_CLIENTS[client].title}; {row.title}", failures[row.title]
+            rows.append([case, *(with_range([run[client, title] for run in runs], 0) for title in titles)])
+            goals.at_most(case, max(run[client, VIRTUAL] for run in runs), goal, "{:.0f}")
     rows.append([f"Shares of {N_CONNECTIONS} glibc connections, in the first run",
                  *("/".join(map(str, shares[0][title])) for title in titles)])
     deviation = max(abs(100 * count / N_CONNECTIONS - 25) for run in shares for count in run[VIRTUAL])
@@ -223,7 +233,8 @@ def scope(directory):
 
 
 def run(args, directory, progress):
-    missing = [program for program in ("nft", "conntrack", "javac", "nginx") if tools.find(program) is None]
+    programs = ("nft", "conntrack", "javac", "nginx", "haproxy", "curl")
+    missing = [program for program in programs if tools.find(program) is None]
     if reason := hosts.skip_reason() or missing and f"not installed: {', '.join(missing)}":
         raise machine.Failure(reason)
     os.environ.update(ROLLCALLD=os.path.join(args.build, "rollcalld"), ROLLCALL=os.path.join(args.build, "rollcall"))
@@ -241,5 +252,5 @@ def run(args, directory, progress):
                 trial.prepare()
                 if row is ROWS[0]:
                     shares.append(trial.shares())
-                failures[row].append(trial.failures(args.seconds, directory))
+                failures[row.title].append(trial.failures(args.seconds, directory))
     return text(args, [CONSUL] * has_consul + [PLAIN, VIRTUAL], failures, shares, changes)

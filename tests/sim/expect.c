@@ -165,6 +165,16 @@ void expect_some_until(struct trial *t, uint32_t ms, const char *name)
     } while (elapsed_ms(t) < ms);
 }
 
+void expect_absent_until(struct trial *t, uint32_t ms, const char *name, unsigned hosts)
+{
+    do {
+        world_step(t->world);
+        for (unsigned s = 0; s < t->world->n_servers; s++)
+            if ((find_name(t, name)->answers[s] & hosts) != 0)
+                fail(t, "%s has an unwanted host after %g s", name, seconds(elapsed_ms(t)));
+    } while (elapsed_ms(t) < ms);
+}
+
 void expect_page_within(struct trial *t, uint32_t ms, const char *name)
 {
     if (time_until_page(t, ms, name) == NEVER)

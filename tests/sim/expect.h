@@ -30,6 +30,8 @@ void expect_within(struct trial *t, uint32_t ms, const char *name, unsigned host
 void expect_until(struct trial *t, uint32_t ms, const char *name, unsigned hosts);
 /* No server may return an empty response from now until that time. */
 void expect_some_until(struct trial *t, uint32_t ms, const char *name);
+/* No server may return one of these hosts from now until that time. */
+void expect_absent_until(struct trial *t, uint32_t ms, const char *name, unsigned hosts);
 void expect_page_within(struct trial *t, uint32_t ms, const char *name);
 void expect_page_until(struct trial *t, uint32_t ms, const char *name);
 

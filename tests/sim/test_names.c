@@ -13,6 +13,7 @@
 #define NO_HOST    0
 #define ETCD       0 /* A fault of etcd has no victims. */
 
+#define SUSPECT_MS   (2 * SECOND)  /* A dead host leaves a name of which half remains. */
 #define LEAVE_MS     (13 * SECOND) /* A dead host leaves a name that has a working one. */
 #define DOWN_MS      (40 * SECOND) /* It leaves any other name. */
 #define PAGE_MS      (43 * SECOND) /* A name has had only last resorts for 30 s. */
@@ -33,6 +34,77 @@ static void start_four_web_hosts(struct trial *t)
 }
 
 /* ── hosts die ── */
+
+static void dead_hosts_leave_in_two_seconds(struct trial *t)
+{
+    start_four_web_hosts(t);
+    begin(t, HOST_DIES, HOSTS(1, 2));
+    expect_within(t, SUSPECT_MS, "web", HOSTS(3, 4));
+    expect_until(t, LONG_MS, "web", HOSTS(3, 4));
+}
+
+static void a_suspicion_outlasts_a_restart(struct trial *t)
+{
+    start_four_web_hosts(t);
+    begin(t, HOST_DIES, HOST(1));
+    wait_until(t, SUSPECT_MS);
+    begin(t, SERVER_STOPS, SERVER(1));
+    wait_until(t, SECOND);
+    end(t, SERVER_STOPS, SERVER(1));
+    wait_until(t, SECOND);
+    expect_until(t, LONG_MS, "web", HOSTS(2, 4));
+}
+
+static void a_paused_host_returns_at_once(struct trial *t)
+{
+    start_four_web_hosts(t);
+    for (int n = 0; n < 3; n++) {
+        begin(t, HOST_CUT, HOST(1));
+        expect_within(t, SUSPECT_MS, "web", HOSTS(2, 4));
+        end(t, HOST_CUT, HOST(1));
+        expect_within(t, SECOND, "web", FOUR_HOSTS);
+        expect_until(t, 2 * SILENT_MS, "web", FOUR_HOSTS);
+    }
+}
+
+static void a_short_cut_of_most_hosts_spares_the_rest(struct trial *t)
+{
+    start_four_web_hosts(t);
+    begin(t, HOST_CUT, HOSTS(1, 3));
+    wait_until(t, SUSPECT_MS);
+    expect_until(t, 4 * SECOND, "web", FOUR_HOSTS);
+}
+
+static void a_late_heartbeat_is_not_enough(struct trial *t)
+{
+    start_four_web_hosts(t);
+    begin(t, PORT_BLOCKED, HOST(1));
+    expect_until(t, 7 * SECOND, "web", FOUR_HOSTS);
+}
+
+static void a_port_that_never_answered_proves_nothing(struct trial *t)
+{
+    add(t, FOUR_HOSTS, web);
+    begin(t, PROBES_DROPPED, HOST(1));
+    settle(t);
+    begin(t, PORT_BLOCKED, HOST(1));
+    expect_until(t, 7 * SECOND, "web", FOUR_HOSTS);
+}
+
+static void a_suspicion_promotes_no_standby_and_takes_no_tag(struct trial *t)
+{
+    add(t, HOST(1), primary);
+    add(t, HOST(2), replica);
+    add(t, HOSTS(3, 4), web);
+    add(t, HOST(5), (struct backend_options){.service = "web", .is_standby = true});
+    wait_until(t, SILENT_MS);
+    begin(t, HOST_DIES, HOST(1) | HOST(3));
+    expect_within(t, SUSPECT_MS, "web", HOST(4));
+    begin(t, HOST_DIES, HOST(4));
+    expect_absent_until(t, 6 * SECOND, "web", HOST(5));
+    expect_until(t, 6 * SECOND, "primary.db", HOST(1));
+    expect_within(t, LEAVE_MS, "web", HOST(5));
+}
 
 static void hosts_of_a_tag_leave_when_they_die(struct trial *t)
 {
@@ -416,6 +488,13 @@ static const struct outcome {
     void (*test)(struct trial *t);
     unsigned layouts;
 } outcomes[] = {
+    {NAMED(dead_hosts_leave_in_two_seconds), EVERYWHERE},
+    {NAMED(a_suspicion_outlasts_a_restart), EVERYWHERE},
+    {NAMED(a_paused_host_returns_at_once), EVERYWHERE},
+    {NAMED(a_short_cut_of_most_hosts_spares_the_rest), EVERYWHERE},
+    {NAMED(a_late_heartbeat_is_not_enough), EVERYWHERE},
+    {NAMED(a_port_that_never_answered_proves_nothing), AT_AGENT},
+    {NAMED(a_suspicion_promotes_no_standby_and_takes_no_tag), AT_AGENT},
     {NAMED(hosts_of_a_tag_leave_when_they_die), EVERYWHERE},
     {NAMED(a_dead_primary_leaves_and_pages), EVERYWHERE},
     {NAMED(a_service_on_most_hosts_pages_as_fast), EVERYWHERE},

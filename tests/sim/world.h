@@ -62,6 +62,7 @@ struct backend_options {
     const char *service;
     const char *tag; /* A registered tag, or NULL. */
     enum role role;
+    bool is_standby;              /* It has a higher priority value than the others. */
     bool is_unchecked;            /* It has no checks and no agent, whatever the layout. */
     bool has_no_agent;            /* The server runs its checks, whatever the layout. */
     bool is_outsider;             /* Its client has a token that may write only the service "other". */

@@ -43,8 +43,10 @@ struct world_client {
 
     unsigned server, process; /* `process` is 0 without a connection. */
     struct vtimer timer;      /* Starts the next round, or ends one that lacks replies. */
+    struct vtimer heartbeat_timer;
     uint64_t due_ms;
     uint32_t backoff_ms;
+    bool is_leaving; /* See struct lease_client. */
     struct sent_request sent[PIPELINE_MAX];
     unsigned n_sent, n_replies;
     uint64_t first_id; /* The request ID of sent[0]. */
@@ -68,15 +70,20 @@ static void arm_at(const struct world_client *c, struct vtimer *timer, uint64_t 
 
 /* ── requests ── */
 
-static void submit(struct world_client *c, enum lease_request request, struct buf *bytes)
+static enum event_type send_command(struct world_client *c, struct buf *bytes, struct buf *reply)
 {
     const struct world_request sender = {.id = c->first_id + c->n_sent,
                                          .server = c->server,
                                          .client_address = c->address,
                                          .secret = c->backend->options.is_outsider ? OUTSIDER_SECRET : OWN_SECRET};
+    return world_server_submit(c->world, &sender, bytes, reply);
+}
+
+static void submit(struct world_client *c, enum lease_request request, struct buf *bytes)
+{
     must(c->n_sent < PIPELINE_MAX);
     c->sent[c->n_sent].request = request;
-    c->sent[c->n_sent].type = world_server_submit(c->world, &sender, bytes);
+    c->sent[c->n_sent].type = send_command(c, bytes, &c->sent[c->n_sent].reply);
     c->n_sent++;
 }
 
@@ -112,6 +119,22 @@ static void submit_planned(struct world_client *c, enum lease_request request)
     buf_fini(&bytes);
 }
 
+/* The next round notices a broken connection, and starts the heartbeats again. */
+static void on_heartbeat_timer(struct vtimer *t)
+{
+    struct world_client *c = CONTAINER_OF(t, struct world_client, heartbeat_timer);
+    bool is_connected = c->process != 0 && c->process == world_server_process(c->world, c->server);
+    if (!is_connected || !backend_is_heard(c->backend) || c->n_sent > 0)
+        return;
+    struct buf bytes = {0};
+    struct buf reply = {0};
+    client_encode(&bytes, (const char *const[]){"HEARTBEAT", c->lease.holder}, 2);
+    (void)send_command(c, &bytes, &reply);
+    vtimer_arm(t, strtoull(buf_cstr(&reply) + 1, NULL, 10) * US_PER_MS);
+    buf_fini(&bytes);
+    buf_fini(&reply);
+}
+
 /* ── rounds ── */
 
 static void forget_requests(struct world_client *c)
@@ -134,6 +157,7 @@ static void back_off(struct world_client *c)
 static void disconnect(struct world_client *c)
 {
     c->process = 0;
+    c->is_leaving = false;
     c->server = (c->server + 1) % c->world->n_servers;
 }
 
@@ -162,6 +186,8 @@ static void begin_round(struct world_client *c)
     bool is_backing_off = c->process == 0 && !is_renewal;
     if (c->n_sent > 0 || c->awaits_results || is_backing_off)
         return;
+    if (c->is_leaving && is_renewal)
+        disconnect(c);
     if (!connect_to_server(c)) {
         back_off(c);
         return;
@@ -197,13 +223,14 @@ static void end_round(struct world_client *c)
         reply_fini(&reply);
     }
     forget_requests(c);
+    vtimer_arm(&c->heartbeat_timer, 0);
     if (!is_unavailable) {
         c->backoff_ms = 0;
+        c->is_leaving = false;
         begin_round(c); /* This registers what the server has turned out to lack. */
         return;
     }
-    if (!has_success)
-        disconnect(c);
+    c->is_leaving = !has_success;
     back_off(c);
 }
 
@@ -308,6 +335,7 @@ static struct instance_spec *make_spec(const struct backend *b)
     struct spec_input in = {.address = address,
                             .port = port,
                             .renew_timeout = RENEW_TIMEOUT_DEFAULT,
+                            .priority = b->options.is_standby ? "10" : NULL,
                             .tags = &b->options.tag,
                             .n_tags = b->options.tag != NULL,
                             .checks = checks};
@@ -330,6 +358,7 @@ struct world_client *world_client_new(struct world *w, struct backend *b, bool i
     format_address(b, c->address);
     snprintf(c->lease.holder, sizeof(c->lease.holder), "%u-%u", b->port, w->now_ms);
     vtimer_init(&c->timer, world_time(w), NULL, on_timer);
+    vtimer_init(&c->heartbeat_timer, world_time(w), NULL, on_heartbeat_timer);
     vtimer_init(&c->check_timer, world_time(w), NULL, on_check_timer);
     for (unsigned k = 0; k < CHECKS_MAX; k++) {
         c->probes[k].client = c;
@@ -348,6 +377,7 @@ void world_client_free(struct world_client *c)
     if (c == NULL)
         return;
     vtimer_disarm(&c->timer);
+    vtimer_disarm(&c->heartbeat_timer);
     vtimer_disarm(&c->check_timer);
     for (unsigned k = 0; k < CHECKS_MAX; k++)
         vtimer_disarm(&c->probes[k].timer);

@@ -43,8 +43,10 @@ struct world_request {
     unsigned server;
     const char *client_address, *secret;
 };
-/* Parses and submits the first command in `bytes`, and removes it. Returns the type of its event. */
-enum event_type world_server_submit(struct world *w, const struct world_request *request, struct buf *bytes);
+/* Parses and submits the first command in `bytes`, and removes it. Returns the type of its event. A command that has
+ * none writes its reply to `reply` instead. */
+enum event_type world_server_submit(struct world *w, const struct world_request *request, struct buf *bytes,
+                                    struct buf *reply);
 
 unsigned world_server_resolve(const struct world *w, unsigned server, const struct name *name); /* See `answers`. */
 bool world_server_pages(const struct world *w, unsigned server, const struct name *name);

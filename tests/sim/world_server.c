@@ -252,7 +252,8 @@ unsigned world_server_process(const struct world *w, unsigned server)
     return n->is_up && server_of(w, n)->has_joined ? n->process_id : 0;
 }
 
-enum event_type world_server_submit(struct world *w, const struct world_request *request, struct buf *bytes)
+enum event_type world_server_submit(struct world *w, const struct world_request *request, struct buf *bytes,
+                                    struct buf *reply)
 {
     struct world_servers *all = w->servers;
     struct node *n = all->nodes.node[request->server];
@@ -260,6 +261,7 @@ enum event_type world_server_submit(struct world *w, const struct world_request 
     struct command_cluster cluster = {.nodes = NULL};
     struct command_server server = {.registry = n->registry,
                                     .publisher = n->publisher,
+                                    .suspicions = core_suspicions(n->core),
                                     .options = &all->nodes.registry,
                                     .time = &n->time,
                                     .tokens = all->tokens};
@@ -275,16 +277,16 @@ enum event_type world_server_submit(struct world *w, const struct world_request 
     struct resp_request *parsed = &all->request;
     must(resp_parse(&(struct resp_progress){0}, (char *)bytes->data, bytes->len, LINE_MAX_LEN, parsed, NULL) == 0);
     must(resp_terminate(parsed, true, NULL) == 0);
-    struct buf error = {0};
     struct command_call call = {
-        .server = &server, .client = &client, .argv = parsed->args, .argc = parsed->n, .reply.out = &error};
-    if (command_run(command_find(&parsed->args[0]), &call) != COMMAND_EVENT) {
-        fprintf(stderr, "the server has rejected %s: %s", parsed->args[0].text, buf_cstr(&error));
+        .server = &server, .client = &client, .argv = parsed->args, .argc = parsed->n, .reply.out = reply};
+    if (command_run(command_find(&parsed->args[0]), &call) == COMMAND_EVENT) {
+        call.event.request = request->id;
+        node_submit(n, &call.event);
+        command_event_release(&call.event);
+    } else if (reply->data[0] == '-') {
+        fprintf(stderr, "the server has rejected %s: %s", parsed->args[0].text, buf_cstr(reply));
         abort();
     }
-    call.event.request = request->id;
-    node_submit(n, &call.event);
-    command_event_release(&call.event);
     command_client_fini(&client);
     buf_consume(bytes, parsed->consumed);
     return call.event.type;

@@ -178,11 +178,13 @@ static int sync_leases(struct uplink *u, bool is_renewal, struct err *e)
 static int step(struct uplink *u, struct err *e)
 {
     struct client *c = &u->server->client;
+    int rc = lease_client_tend(u->server, e);
+    if (rc != 0)
+        return rc;
     uint64_t now_ms = clock_mono_ms();
     bool is_connected = c->fd >= 0;
     if (!is_connected && now_ms < u->server->due_ms)
         return 0;
-    int rc = 0;
     if (!is_connected || now_ms >= u->poll_ms) {
         rc = is_connected ? poll_facts(u, e) : open_connection(u, e);
         u->poll_ms = now_ms + (u->taken.shares_files ? SHARED_POLL_MS : LEASES_RENEW_MS);
@@ -211,7 +213,7 @@ static void wait_for_work(struct uplink *u)
     if (u->server->client.fd < 0)
         due_ms = u->server->due_ms;
     else if (has_current_manifest(u))
-        due_ms = clock_earlier(due_ms, u->server->due_ms);
+        due_ms = clock_earlier(due_ms, lease_client_next_ms(u->server));
     bool is_flushed = log_flush();
     if (!is_flushed)
         due_ms = clock_earlier(due_ms, now_ms + LOG_RETRY_MS);

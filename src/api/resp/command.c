@@ -28,6 +28,9 @@
 static const struct command table[] = {
     {"RENEW", 3, 5, RIGHT_WRITE, COMMAND_URGENT, "<service> <id> [HOLDER name]",
      "renews a lease; returns its duration in seconds, or -NOLEASE if the instance is not registered", command_renew},
+    {"HEARTBEAT", 2, 2, RIGHT_ANY, COMMAND_URGENT, "<holder>",
+     "shows that the host of a holder's instances is alive; returns the milliseconds until the next one",
+     command_heartbeat},
     {"PEER", 5, 4 + REPORT_ARGC_MAX, RIGHT_NONE, COMMAND_HIDDEN | COMMAND_URGENT,
      "<number> [BY actor] RENEW|REPORT ...", "runs a request proxied by another cluster node (internal)", command_peer},
     {"REGISTER", 4, ANY_NUMBER, RIGHT_WRITE, 0, "<service> <address> <port>" REGISTER_OPTIONS(USAGE_ONE, USAGE_MANY),

@@ -10,8 +10,8 @@
 typedef enum command_outcome command_handler(struct command_call *call);
 
 /* command_write.c: commands that modify the registry */
-command_handler command_register, command_renew, command_deregister, command_drain, command_report, command_override,
-    command_host, command_agent;
+command_handler command_register, command_renew, command_heartbeat, command_deregister, command_drain, command_report,
+    command_override, command_host, command_agent;
 /* command_read.c */
 command_handler command_pick, command_list, command_regions, command_explain, command_nodes, command_zone,
     command_virtual;

@@ -206,6 +206,16 @@ enum command_outcome command_renew(struct command_call *call)
     return COMMAND_EVENT;
 }
 
+/* HEARTBEAT <holder>: replies with the milliseconds until the next one is due. It renews no lease. */
+enum command_outcome command_heartbeat(struct command_call *call)
+{
+    char keeper[KEEPER_MAX + 1];
+    const struct command_server *s = call->server;
+    call->client->heartbeat_key = suspicions_client_key(s->suspicions, own_host(call, keeper), call->argv[1].text);
+    resp_int(&call->reply, suspicions_heartbeat(s->suspicions, call->client->heartbeat_key, s->time->now_ms));
+    return COMMAND_REPLIED;
+}
+
 /* DEREGISTER <service> <id> [HOLD duration | CRASHED | RELEASE] [HOLDER name]: prepares the event. HOLD blocks
  * re-registration of the ID for that time, and RELEASE only ends such a block. CRASHED makes the removal a failure. */
 enum command_outcome command_deregister(struct command_call *call)

@@ -24,7 +24,7 @@ struct peer_address {
 /* All kinds except PEER_LEASE are health messages, which the receiver acknowledges at once (cluster/cluster.h). */
 enum peer_kind {
     PEER_LEASE,    /* RENEW or REPORT */
-    PEER_PROBE,    /* requests one probe of the check with the fingerprint `value` */
+    PEER_PROBE,    /* requests one probe of the check with the fingerprint `value`, or with 0 of the port */
     PEER_TAKEOVER, /* the same, and the receiver takes over the instance if the probe succeeds */
     PEER_VERDICT,  /* the `status` of that probe, or CHECK_NONE if it did not run; echoes `serial` and `value` */
     PEER_STATE,    /* the owner's `status` of an instance at revision `value` */
@@ -36,6 +36,7 @@ enum peer_kind {
     PEER_RANGE,      /* requests the keys from `id` on, at the etcd revision `value` (0 for the latest) */
     PEER_RELAYED,    /* the part `id` of the response to the request `serial`, at the offset `value` */
     PEER_HEARD,      /* the sender has received a renewal of the instance while etcd accepts no writes */
+    PEER_SUSPICION,  /* tells the owner to apply an EVENT_SUSPICION; `value` is 1 to raise it, or 0 to clear it */
     PEER_KINDS
 };
 

@@ -15,8 +15,9 @@
 #define REPLY_LINE_MAX 1024 /* bytes; enough for an error prefix and a message of ERR_TEXT_MAX */
 #define MS_PER_S       1000
 
-const char *const peer_kind_names[PEER_KINDS] = {"",       "PROBE",     "TAKEOVER", "VERDICT", "STATE",   "PING",
-                                                 "FAILED", "FINDRELAY", "WATCH",    "RANGE",   "RELAYED", "HEARD"};
+const char *const peer_kind_names[PEER_KINDS] = {"",        "PROBE",  "TAKEOVER",  "VERDICT", "STATE",
+                                                 "PING",    "FAILED", "FINDRELAY", "WATCH",   "RANGE",
+                                                 "RELAYED", "HEARD",  "SUSPICION"};
 
 void proxy_write_node(struct buf *out, const char *own_name, const char *token)
 {

@@ -28,7 +28,7 @@ static int keep_registered(struct cli *cli, struct registration *r, struct own_a
         status = keepalive_step(&k);
         if (status != CLI_OK)
             break;
-        int signo = signals_wait(k.client.due_ms);
+        int signo = signals_wait(lease_client_next_ms(&k.client));
         if (signals_is_stop(signo))
             break;
     }

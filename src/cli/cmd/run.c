@@ -223,7 +223,7 @@ static int supervise(struct run *r)
         int status = keepalive_step(&r->keepalive);
         if (status != CLI_OK)
             return status;
-        handle_signal(r, signals_wait(clock_earlier(r->keepalive.client.due_ms, r->stop_at_ms)));
+        handle_signal(r, signals_wait(clock_earlier(lease_client_next_ms(&r->keepalive.client), r->stop_at_ms)));
         if (clock_mono_ms() >= r->stop_at_ms) {
             child_signal(&r->child, r->stop_signal);
             r->stop_at_ms = UINT64_MAX;

@@ -9,7 +9,9 @@
  * so their failures are usually known when the deciding result arrives. An early success is ignored, because a single
  * failure may be a lost packet.
  *
- * Further failures are confirmed again, because only the peers can see a recovery while the owner is cut off. */
+ * Further failures are confirmed again, because only the peers can see a recovery while the owner is cut off.
+ *
+ * The peers also confirm that a host seems to be dead (control/health/suspicion.h), with one SYN each. */
 #include "cluster/health/confirm.h"
 
 #include <stdio.h>
@@ -24,15 +26,16 @@
 #include "control/core/core.h"
 #include "model/registry/registry.h"
 
-#define RUNNING_MAX     512  /* Concurrent confirmations of one owner. */
-#define PEER_PROBES_MAX 1024 /* Concurrent probes on behalf of other nodes. */
-#define BATCH_MS        100  /* Also gives the peers time to receive an instance that has just registered. */
-#define REPEATS_MAX     100  /* Confirmations per second and token of failures that have been confirmed before. */
-#define REPEAT_BUCKETS  256
-#define TRANSIT_MS      500    /* Allowance for the request and the verdict, in addition to the probe's timeout. */
-#define CONNECT_MS      1500   /* For an adaptive check: two SYNs, and a verdict before the owner's retries end. */
-#define EARLY_MS        3000   /* Lifetime of an early verdict. */
-#define ALERT_MS        300000 /* The alert about a partition lasts this long after the latest refuted failure. */
+#define RUNNING_MAX      512  /* Concurrent confirmations of one owner. */
+#define PEER_PROBES_MAX  1024 /* Concurrent probes on behalf of other nodes. */
+#define BATCH_MS         100  /* Also gives the peers time to receive an instance that has just registered. */
+#define REPEATS_MAX      100  /* Confirmations per second and token of failures that have been confirmed before. */
+#define REPEAT_BUCKETS   256
+#define TRANSIT_MS       500    /* Allowance for the request and the verdict, in addition to the probe's timeout. */
+#define CONNECT_MS       1500   /* For an adaptive check: two SYNs, and a verdict before the owner's retries end. */
+#define EARLY_MS         3000   /* Lifetime of an early verdict. */
+#define PORT_FINGERPRINT 0      /* Stands for that SYN. The request's serial is the key of the suspicion. */
+#define ALERT_MS         300000 /* The alert about a partition lasts this long after the latest refuted failure. */
 
 enum stage {
     STAGE_QUEUED,    /* In confirmer.queue. */
@@ -349,6 +352,8 @@ static void refute(struct confirmer *c, struct confirmation *x, const struct pro
 
 void confirm_verdict(struct confirmer *c, const struct proxy_request *q)
 {
+    if (q->value == PORT_FINGERPRINT && q->status != CHECK_NONE)
+        suspicions_confirm(core_suspicions(c->deps.core), q->serial, q->status != CHECK_CRITICAL);
     struct confirmation *x = find_confirmation(c, q->value);
     if (x == NULL || x->serial != q->serial || x->stage != STAGE_RUNNING)
         return;
@@ -409,6 +414,34 @@ void confirm_begin(struct confirmer *c)
     }
     for (struct list *next = fair_peek(&c->queue); next != NULL; next = fair_peek(&c->queue))
         start(c, CONTAINER_OF(next, struct confirmation, link));
+}
+
+/* Implements core_confirmer.delegate. A node that has peers but reaches none gets no confirmation, as it should. */
+static bool delegate(void *arg, const struct suspicion_task *task)
+{
+    struct confirmer *c = arg;
+    const struct instance *i = task->job.instance;
+    struct proxy_request q = {.service = i->service->name, .id = i->spec->id};
+    if (task->action == SUSPICION_ASK_PEERS) {
+        q.kind = PEER_PROBE;
+        q.serial = task->key;
+        q.value = PORT_FINGERPRINT;
+        (void)message_send_to_witnesses(c->deps.membership, q);
+        return has_node(c, node_is_working_peer);
+    }
+    if (i->owner == NULL)
+        return false;
+    q.kind = PEER_SUSPICION;
+    q.value = task->action == SUSPICION_RAISE;
+    if (nodes_may_use(liveness_node_list(c->deps.membership), FEATURE_HEARTBEAT))
+        message_send(c->deps.membership, node_of_owner(c->deps.membership, i->owner), q);
+    return true;
+}
+
+void confirm_suspicion(struct confirmer *c, const struct proxy_request *q)
+{
+    const struct event ev = {.type = EVENT_SUSPICION, .service = q->service, .id = q->id, .u.is_suspected = q->value};
+    core_event(c->deps.core, &ev, c->deps.time);
 }
 
 /* Returns true if the node has kept its etcd session although it has not replied to this node for longer than a session
@@ -502,6 +535,11 @@ static struct fair_share *take_slot(struct confirmer *c, const struct instance *
     return share;
 }
 
+static bool is_for_suspicion(const struct peer_probe *p)
+{
+    return p->from != NULL && p->request.value == PORT_FINGERPRINT;
+}
+
 /* Probes the instance with the check `text`, in a slot that starts as a copy of `purpose`. Returns false if this node
  * is too busy or out of memory. */
 static bool start_probe(struct confirmer *c, const struct instance *i, const char *text, struct peer_probe purpose)
@@ -525,7 +563,7 @@ static bool start_probe(struct confirmer *c, const struct instance *i, const cha
     job.service = strcpy(p->service, i->service->name);
     job.id = p->spec->id;
     if (p->check->is_adaptive)
-        job.connect_timeout_ms = CONNECT_MS;
+        job.connect_timeout_ms = is_for_suspicion(p) ? SUSPICION_SYN_MS : CONNECT_MS;
     core_start_probe(c->deps.core, &job);
     return true;
 }
@@ -534,7 +572,10 @@ void confirm_probe(struct confirmer *c, const struct node *from, const struct pr
 {
     const struct instance *i = registry_find(c->registry, q->service, q->id);
     const struct check_spec *spec = i != NULL ? find_check(i, q->value) : NULL;
-    if (spec == NULL || !start_probe(c, i, spec->text, (struct peer_probe){.from = from, .request = *q}))
+    const char *text = spec != NULL ? spec->text : NULL;
+    if (i != NULL && q->value == PORT_FINGERPRINT && spec_has_keeper(i->spec))
+        text = PORT_PROBE;
+    if (text == NULL || !start_probe(c, i, text, (struct peer_probe){.from = from, .request = *q}))
         send_verdict(c, from, q, CHECK_NONE);
 }
 
@@ -560,6 +601,8 @@ static void on_peer_probe_done(void *arg, uint64_t probe, const struct probe_res
     struct confirmer *c = arg;
     enum check_status status = result->status;
     struct peer_probe *p = &c->probes[probe & ~CORE_PEER_PROBE];
+    if (is_for_suspicion(p) && probe_has_reached_host(result))
+        status = CHECK_PASSING;
     if (p->from != NULL)
         send_verdict(c, p->from, &p->request, status);
     else if (status != CHECK_NONE)
@@ -599,7 +642,7 @@ struct confirmer *confirmer_new(const struct shared_health_deps *deps)
         confirmer_free(c);
         return NULL;
     }
-    core_set_confirmer(deps->core, (struct core_confirmer){c, intercept, on_peer_probe_done});
+    core_set_confirmer(deps->core, (struct core_confirmer){c, intercept, on_peer_probe_done, delegate});
     return c;
 }
 

@@ -52,6 +52,8 @@ void shared_health_receive(struct shared_health *h, const struct node *from, con
         confirm_probe(h->confirmer, from, q);
     else if (q->kind == PEER_VERDICT)
         confirm_verdict(h->confirmer, q);
+    else if (q->kind == PEER_SUSPICION)
+        confirm_suspicion(h->confirmer, q);
     else if (q->kind == PEER_STATE || q->kind == PEER_HEARD)
         overlay_receive(h->overlay, q);
 }

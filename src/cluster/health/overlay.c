@@ -128,6 +128,14 @@ static bool has_silent_host(const struct overlay *o, const struct instance *i)
     return is_silent && cluster_store_is_bound(o->deps.store, i->service->name, i->spec->id);
 }
 
+/* Returns whether the instance seems to have died together with its owner, which cannot say so. */
+static bool is_suspected_with_owner(const struct overlay *o, const struct instance *i)
+{
+    if (i->owner == NULL || !stand_in_is_needed_for(owner_of(o, i)))
+        return false;
+    return suspicions_include(core_suspicions(o->deps.core), i) && !instance_has_only_standbys(i);
+}
+
 /* Grades what this node knows itself. */
 static struct verdict local_verdict(const struct overlay *o, const struct instance *i)
 {
@@ -137,6 +145,7 @@ static struct verdict local_verdict(const struct overlay *o, const struct instan
     silent_clients_add_evidence(&o->clients, i, &ev);
     if (has_silent_host(o, i))
         ev.probed = (struct observation){SIGN_NO_REPLY, (uint32_t)owner_of(o, i)->owner.unreachable_ms};
+    ev.is_suspected |= is_suspected_with_owner(o, i);
     if (o->is_isolated)
         ev.sighted_ms = 0;
     return evidence_verdict(&ev);
@@ -144,7 +153,9 @@ static struct verdict local_verdict(const struct overlay *o, const struct instan
 
 static bool has_local_evidence(const struct overlay *o, const struct instance *i)
 {
-    return instance_n_checks(i) > 0 || instance_has_lost_address(i, i->spec) || silent_clients_know(&o->clients, i);
+    if (instance_n_checks(i) > 0 || instance_has_lost_address(i, i->spec))
+        return true;
+    return silent_clients_know(&o->clients, i) || is_suspected_with_owner(o, i);
 }
 
 /* ── the owners' reports ── */
@@ -397,6 +408,9 @@ static bool is_judged_here(const struct overlay *o, const struct instance *i)
 static void visit(struct overlay *o, struct instance *i)
 {
     if (i->owner != NULL) {
+        const struct node *owner = owner_of(o, i);
+        if (stand_in_is_needed_for(owner))
+            suspicions_owner_failed(core_suspicions(o->deps.core), i, owner->heartbeat.failing_since_ms);
         stand_ins_update(&o->stand_ins, i);
         if (instance_n_checks(i) > 0)
             o->has_effects_to_undo = true; /* A later scan must stop the checks. */

@@ -25,19 +25,21 @@
 #include "base/must.h"
 #include "model/registry/override/override.h"
 
-#define QUEUE_MIN        64   /* Initial and minimum capacity of the effects queue. */
-#define QUEUE_IDLE_MAX   4096 /* An empty queue shrinks to this capacity after a burst. */
-#define UPDATE_BATCH     256  /* Updates fetched per poll of the store. */
-#define WRITES_PER_TICK  256  /* A write takes about 10 µs from commit to reply, or 20 while a table grows. */
-#define UPDATES_PER_TICK 512  /* Higher than the write limit, so that the backlog of a slow store drains. */
-#define PROBE_BATCH      32
-#define HOSTS_PER_TICK   512 /* Host address changes per iteration. Each updates an instance's DNS names. */
-#define RETRY_MS         20  /* Delay after an allocation failure. */
+#define QUEUE_MIN           64   /* Initial and minimum capacity of the effects queue. */
+#define QUEUE_IDLE_MAX      4096 /* An empty queue shrinks to this capacity after a burst. */
+#define UPDATE_BATCH        256  /* Updates fetched per poll of the store. */
+#define WRITES_PER_TICK     256  /* A write takes about 10 µs from commit to reply, or 20 while a table grows. */
+#define UPDATES_PER_TICK    512  /* Higher than the write limit, so that the backlog of a slow store drains. */
+#define PROBE_BATCH         32
+#define HOSTS_PER_TICK      512 /* Host address changes per iteration. Each updates an instance's DNS names. */
+#define RETRY_MS            20  /* Delay after an allocation failure. */
+#define SUSPICION_PROBE_BIT (UINT64_C(1) << 62) /* Set in the ID of a probe of core.suspicions. */
 
 struct core {
     struct core_deps deps;
     struct core_callbacks callbacks;
     struct core_confirmer confirmer; /* All zero in standalone mode. */
+    struct suspicions *suspicions;
     struct {
         core_reply_fn *fn;
         void *arg;
@@ -64,8 +66,8 @@ int core_new(const struct core_deps *deps, const struct core_callbacks *callback
         return ERR_NOMEM;
     effects_init(&c->queue);
     c->queue.items = malloc(QUEUE_MIN * sizeof(*c->queue.items));
-    if (c->queue.items == NULL) {
-        free(c);
+    if (c->queue.items == NULL || suspicions_new(deps->seed, &c->suspicions) != 0) {
+        core_free(c);
         return ERR_NOMEM;
     }
     c->queue.cap = QUEUE_MIN;
@@ -84,6 +86,7 @@ void core_free(struct core *c)
         if (c->queue.items[i].type == EFFECT_REPLY)
             spec_unref(c->queue.items[i].u.reply.spec); /* The reply was never delivered. */
     effects_fini(&c->queue);
+    suspicions_free(c->suspicions);
     free(c->closed);
     free(c);
 }
@@ -107,6 +110,11 @@ static void deliver_reply(const struct core *c, const struct effect *reply)
 const struct core_deps *core_deps(const struct core *c)
 {
     return &c->deps;
+}
+
+struct suspicions *core_suspicions(const struct core *c)
+{
+    return c->suspicions;
 }
 
 bool core_is_idle(const struct core *c)
@@ -144,6 +152,7 @@ static void update_monitoring(struct core *c, const struct effect *change, const
     int hosts_rc = 0;
     if (c->deps.host_instances != NULL)
         hosts_rc = host_instances_effect(c->deps.host_instances, change);
+    suspicions_effect(c->suspicions, change);
     int health_rc = health_effect(c->deps.health, change, t->now_ms);
     if (hosts_rc != 0 || health_rc != 0) {
         c->must_resync = true;
@@ -482,6 +491,8 @@ void core_probe_done(struct core *c, uint64_t probe, const struct probe_result *
 {
     if ((probe & CORE_PEER_PROBE) != 0)
         c->confirmer.peer_probe_done(c->confirmer.arg, probe, result);
+    else if ((probe & SUSPICION_PROBE_BIT) != 0)
+        suspicions_probe_done(c->suspicions, probe & ~SUSPICION_PROBE_BIT, result);
     else
         submit_result(c, probe, result, t);
     c->has_work = true;
@@ -570,6 +581,32 @@ static void start_probes(struct core *c, const struct loop_time *t)
         core_start_probe(c, &jobs[i]);
 }
 
+static void run_suspicion_task(struct core *c, struct suspicion_task *task, const struct loop_time *t)
+{
+    if (task->action == SUSPICION_PROBE) {
+        task->job.probe |= SUSPICION_PROBE_BIT;
+        core_start_probe(c, &task->job);
+        return;
+    }
+    if (c->confirmer.delegate != NULL && c->confirmer.delegate(c->confirmer.arg, task))
+        return;
+    if (task->action == SUSPICION_ASK_PEERS) {
+        suspicions_confirm(c->suspicions, task->key, false);
+        return;
+    }
+    const struct instance *i = task->job.instance;
+    struct event ev = {.type = EVENT_SUSPICION, .service = i->service->name, .id = i->spec->id};
+    ev.u.is_suspected = task->action == SUSPICION_RAISE;
+    core_event(c, &ev, t);
+}
+
+static void run_suspicion_tasks(struct core *c, const struct loop_time *t)
+{
+    struct suspicion_task task;
+    for (size_t n = 0; n < PROBE_BATCH && suspicions_next_task(c->suspicions, t->now_ms, &task); n++)
+        run_suspicion_task(c, &task, t);
+}
+
 static void shrink_queue(struct core *c)
 {
     if (c->queue.n == 0 && c->queue.cap > QUEUE_IDLE_MAX) {
@@ -624,6 +661,7 @@ void core_tick(struct core *c, const struct loop_time *t)
         c->callbacks.changed(c->callbacks.arg);
     }
     start_probes(c, t);
+    run_suspicion_tasks(c, t);
 }
 
 uint64_t core_next_ms(const struct core *c)
@@ -633,5 +671,6 @@ uint64_t core_next_ms(const struct core *c)
     if (c->has_work || has_outdated_hosts(c))
         return 0;
     uint64_t next = clock_earlier(registry_next_ms(c->deps.registry), publish_next_ms(c->deps.publisher));
+    next = clock_earlier(next, suspicions_next_ms(c->suspicions));
     return clock_earlier(next, health_next_ms(c->deps.health));
 }

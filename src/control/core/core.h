@@ -10,7 +10,7 @@
 #define CONTROL_CORE_CORE_H
 
 #include "base/clock.h"
-#include "control/health/scheduler.h"
+#include "control/health/suspicion.h"
 #include "nameserver/publish/publish.h"
 #include "model/registry/changelog.h"
 #include "model/registry/registry.h"
@@ -52,6 +52,7 @@ struct core_deps { /* All members are borrowed and must outlive the core. */
     const struct store_vtable *store_vtable;
     struct store *store;
     uint64_t first_revision; /* The value that was passed to registry_new. */
+    uint64_t seed;           /* For hashes of what clients choose. */
 };
 
 /* Creates a core. Returns 0 or ERR_NOMEM. */
@@ -89,9 +90,11 @@ struct core_confirmer {
     void *arg;
     bool (*intercept)(void *arg, const struct event *result); /* Returns true to withhold it from the registry. */
     void (*peer_probe_done)(void *arg, uint64_t probe, const struct probe_result *result);
+    /* Carries out a task that needs another node, and returns false for any other. It gets no SUSPICION_PROBE. */
+    bool (*delegate)(void *arg, const struct suspicion_task *task);
 };
-/* Installs a cluster node's callbacks. One may withhold this server's probe results until peers confirm them, and the
- * other receives the results of the probes that run for peers. */
+/* Installs a cluster node's callbacks. They may withhold this server's probe results until peers confirm them, and
+ * receive the results of the probes that run for peers. */
 void core_set_confirmer(struct core *c, struct core_confirmer confirmer);
 /* Adds the resolved addresses of the instance to `job`, and starts the probe without the scheduler. */
 void core_start_probe(struct core *c, struct probe_job *job);
@@ -102,6 +105,7 @@ void core_tick(struct core *c, const struct loop_time *t);
 /* Returns the lease clock time at which core_tick next has work: 0 for immediately, or UINT64_MAX for never. */
 uint64_t core_next_ms(const struct core *c);
 const struct core_deps *core_deps(const struct core *c);
+struct suspicions *core_suspicions(const struct core *c); /* The core owns the result. */
 /* Returns true if no reply or store operation is pending. */
 bool core_is_idle(const struct core *c);
 /* Replaces the store, without closing the previous one. Aborts unless core_is_idle. */

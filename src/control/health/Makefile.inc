@@ -12,7 +12,9 @@ libhealth_a_SOURCES = \
 	src/control/health/responses.c \
 	src/control/health/responses.h \
 	src/control/health/scheduler.c \
-	src/control/health/scheduler.h
+	src/control/health/scheduler.h \
+	src/control/health/suspicion.c \
+	src/control/health/suspicion.h
 
 noinst_LIBRARIES += libhealth_io.a
 libhealth_io_a_SOURCES = \

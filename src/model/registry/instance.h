@@ -113,7 +113,8 @@ struct instance_checks {
     uint32_t epoch;
     uint16_t n;                   /* Number of checks; 0 if they have been removed. */
     uint8_t n_suppressions;       /* Recent flap suppressions. Each doubles the duration of the next. */
-    bool is_overdue;              /* RENEW_TIMEOUT has ended. */
+    bool is_overdue : 1;          /* RENEW_TIMEOUT has ended. */
+    bool is_suspected : 1;        /* See EVENT_SUSPICION. A renewal or a reply to a probe ends that. */
     uint64_t flap_ms;             /* Lease clock time at which the leaky bucket of health changes will be empty. */
     uint64_t suppressed_until_ms; /* End of the latest flap suppression on the lease clock, or 0. */
     uint64_t movable_ms;          /* In a cluster, the end of the hold-down after a takeover, on the lease clock. */
@@ -226,6 +227,9 @@ static inline uint16_t instance_priority(const struct instance *i)
 /* Returns what this node knows of the instance's health, which may not be stored yet. An overdue TTL check of its own
  * instance counts as failed even before the timer fires. */
 struct evidence instance_evidence(const struct instance *i, uint64_t now_ms);
+/* Returns whether the traffic of the instance would go to a standby, because all others of its service that are up
+ * have a higher priority value. A suspicion is too little for that, so it is then no evidence. */
+bool instance_has_only_standbys(const struct instance *i);
 /* Grades the evidence, and returns the finding with its state: starting, passing, warning or critical. */
 struct verdict evidence_verdict(const struct evidence *ev);
 /* Returns whether another node may take over an instance with local checks: it has no session, and no recent

@@ -12,6 +12,7 @@
 #include "model/registry/cluster/replica.h"
 #include "model/registry/entry.h"
 #include "model/registry/lease/session.h"
+#include "model/registry/lease/silence.h"
 #include "model/registry/names.h"
 #include "model/registry/override/apply.h"
 #include "model/registry/override/override.h"
@@ -140,6 +141,9 @@ static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms,
         return setting_submit(r, ev, ev->u.setting, now_ms, out);
     case EVENT_PROBE_RESULT:
         return probe_event(r, ev, now_ms, out);
+    case EVENT_SUSPICION:
+        suspicion_event(r, ev, now_ms);
+        return 0;
     case EVENT_SESSION_CLOSED:
         return session_closed_event(r, ev, now_ms, out);
     case EVENT_SYNC:

@@ -76,6 +76,7 @@ enum event_type {
     EVENT_DISMISS,        /* Writes u.setting, which control/notify has prepared. */
     EVENT_SILENCE,        /* Likewise. */
     EVENT_PROBE_RESULT,   /* A health probe has finished. */
+    EVENT_SUSPICION,      /* The instance's host seems to be dead, or no longer does. Only its owner applies it. */
     EVENT_SESSION_CLOSED, /* A client connection has closed. */
     EVENT_SYNC,           /* Requests a reply once this node has applied all earlier commits of the cluster. */
     EVENT_STORE,          /* An update from the store. Updates must be submitted in order. */
@@ -122,6 +123,7 @@ struct event {
             bool is_unconfirmed;  /* See struct check_state. On a success, it means that a peer has probed. */
             bool is_cut_off;      /* No peer has confirmed the failure, and this node has recently lacked etcd too. */
         } probe;
+        bool is_suspected;
         struct override_request override;
         struct {
             const char *text; /* A valid value; see model/registry/setting/shared_config.h. */

@@ -28,6 +28,7 @@ enum feature {
     FEATURE_VIRTUAL = FEATURE_LEVEL_1_1,        /* The shared settings may have [service NAME] virtual. */
     FEATURE_CREDENTIAL = FEATURE_LEVEL_1_2,     /* Instances and tokens record the token that has written them. */
     FEATURE_GRADES = FEATURE_LEVEL_1_2,         /* Nodes read the finding of an instance, and choose by grades. */
+    FEATURE_HEARTBEAT = FEATURE_LEVEL_1_2,      /* The command HEARTBEAT, and PEER_SUSPICION. */
 };
 
 #endif

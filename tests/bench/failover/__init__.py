@@ -82,7 +82,7 @@ def run(args, directory, progress):
     reason = hosts.skip_reason()
     if reason:
         raise machine.Failure(reason)
-    os.environ["ROLLCALLD"] = os.path.join(args.build, "rollcalld")
+    os.environ.update(ROLLCALLD=os.path.join(args.build, "rollcalld"), ROLLCALL=os.path.join(args.build, "rollcall"))
     plan = make_plan(args, directory)
     if plan.missing:
         progress.say(f"failover: not installed, and left out: {', '.join(plan.missing)}")

@@ -38,7 +38,8 @@ CLIENTS = {
     "nginx-upstream": Client("nginx, `upstream`", "nginx"),
     "haproxy": Client("HAProxy", "haproxy"),
 }
-ALL_CLIENTS = {**CLIENTS, "once": Client("Python, resolving once", sys.executable, method="once")}
+ALL_CLIENTS = {**CLIENTS, "once": Client("Python, resolving once", sys.executable, method="once"),
+               "haproxy-static": Client("HAProxy, one `server` line", "haproxy")}
 
 # `backend` is the address that responded in time, or None. `start` is Unix time.
 Request = namedtuple("Request", "start backend")
@@ -72,6 +73,7 @@ PROXY_SECTIONS = {
                       "server {{ listen {port}; location / {{ proxy_pass http://u{port}; }} }}\n",
     "haproxy": "listen l{port}\n    bind 127.0.0.1:{port}\n    balance roundrobin\n"
                "    server-template web 8 {srv_name} resolvers rollcall init-addr none check\n",
+    "haproxy-static": "listen l{port}\n    bind 127.0.0.1:{port}\n    server web {name}:80 resolvers rollcall\n",
 }
 
 

@@ -8,7 +8,7 @@ import report
 
 from . import watcher
 from .clients import CLIENTS, DIRECT
-from .systems import CLUSTER, CONSUL_INTERVALS, GRPC, HTTP, HTTPS, OURS, TCP
+from .systems import CLUSTER, CLUSTER_AGENT, CONSUL_INTERVALS, GRPC, HTTP, HTTPS, OURS, OURS_AGENT, TCP
 from .trial import ADD, CRASH, DEAD_HOST, HANG, NEVER, RETURN, STOP
 
 NOTE = "../../docs/design/benchmarks.md"  # relative to the results file
@@ -16,12 +16,13 @@ END_S = 3  # A failure this close to the end of a trial shows only that the fail
 EVENT_TITLES = {CRASH: "Crash", HANG: "Hang", DEAD_HOST: "Dead host", STOP: "Planned stop", ADD: "Added instance",
                 RETURN: "Return after a crash"}
 
-# The rows of the DNS table: (event, check, goal in seconds for a standalone server, goal for a cluster).
-DNS_ROWS = ((CRASH, HTTP, 0.5, 0.5), (CRASH, HTTPS, 0.5, 0.5), (CRASH, GRPC, 0.5, 0.5), (CRASH, TCP, 2.5, 2.5),
-            (HANG, HTTP, None, None),
-            *((DEAD_HOST, check, 6, 8) for check in (HTTP, HTTPS, GRPC, TCP)),
-            *((RETURN, check, 3, 3) for check in (HTTP, HTTPS, GRPC, TCP)),
-            (STOP, HTTP, None, None), (ADD, HTTP, None, None))
+LAYOUTS = (OURS, OURS_AGENT, CLUSTER, CLUSTER_AGENT)
+# The rows of the DNS table: (event, check, the goal in seconds for each of the LAYOUTS, if there is one).
+DNS_ROWS = (*((CRASH, check, (0.5,) * 4) for check in (HTTP, HTTPS, GRPC)), (CRASH, TCP, (2.5,) * 4),
+            (HANG, HTTP, ()),
+            *((DEAD_HOST, check, (6, 2.5, 8, 3.5)) for check in (HTTP, HTTPS, GRPC, TCP)),
+            *((RETURN, check, (3,) * 4) for check in (HTTP, HTTPS, GRPC, TCP)),
+            (STOP, HTTP, ()), (ADD, HTTP, ()))
 CHART_PANELS = {(CRASH, HTTP): "Crash, HTTP check: time in DNS", (CRASH, TCP): "Crash, TCP check: time in DNS",
                 (HANG, HTTP): "Hang: time in DNS", (DEAD_HOST, HTTP): "Dead host: time in DNS",
                 (RETURN, HTTP): "Return after a crash: time until served",
@@ -29,9 +30,9 @@ CHART_PANELS = {(CRASH, HTTP): "Crash, HTTP check: time in DNS", (CRASH, TCP): "
 
 
 def systems(plan, with_cluster):
-    titles = [OURS]
+    titles = [OURS, OURS_AGENT]
     if with_cluster and plan.has_cluster:
-        titles.append(CLUSTER)
+        titles += [CLUSTER, CLUSTER_AGENT]
     if plan.has_consul:
         titles += CONSUL_INTERVALS
     return titles
@@ -81,7 +82,7 @@ def client_cell(event, outcomes, form):
 def dns_table(plan, results):
     titles = systems(plan, with_cluster=True)
     rows = [[dns_title(event, check), *(with_range(results.dns[event, check, title], 2) for title in titles)]
-            for event, check, _, _ in dns_rows(results)]
+            for event, check, _ in dns_rows(results)]
     return report.table(["Seconds until DNS changes", *titles], rows)
 
 
@@ -111,9 +112,9 @@ def client_table(plan, results, event, form):
 def goals(plan, results):
     """Compares the slowest run with each goal."""
     table = report.Goals()
-    for event, check, *limits in dns_rows(results):
-        for title, limit in zip((OURS, CLUSTER), limits):
-            if limit is not None and title in systems(plan, with_cluster=True):
+    for event, check, limits in dns_rows(results):
+        for title, limit in zip(LAYOUTS, limits):
+            if title in systems(plan, with_cluster=True):
                 slowest = max(results.dns[event, check, title])
                 table.at_most(f"{dns_title(event, check)}, {title}", slowest, limit, "{:.2f} s")
     return table
@@ -128,14 +129,14 @@ def is_worse(ours, theirs, resolution):
 
 def comparisons(plan, results, consul):
     """Yields (description, our values, Consul's values, resolution) for every cell."""
-    for event, check, _, _ in dns_rows(results):
-        for title in (OURS, CLUSTER):
+    for event, check, _ in dns_rows(results):
+        for title in LAYOUTS:
             if title in systems(plan, with_cluster=True):
                 yield (f"{dns_title(event, check)}, {title}: seconds until DNS changes",
                        results.dns[event, check, title], results.dns[event, check, consul], watcher.PERIOD_S)
     for (event, client, path, title), outcomes in results.outcomes.items():
-        if title == OURS:
-            what = f"{EVENT_TITLES[event]}, {CLIENTS[client].title}, {path}"
+        if title in LAYOUTS:
+            what = f"{EVENT_TITLES[event]}, {CLIENTS[client].title}, {path}, {title}"
             our_failed, our_seconds = zip(*outcomes)
             their_failed, their_seconds = zip(*results.outcomes[event, client, path, consul])
             yield f"{what}: failed requests", our_failed, their_failed, 1

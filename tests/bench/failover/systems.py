@@ -9,15 +9,18 @@ A system has one service for each type of check. It offers the same operations a
     name_servers                    the hosts that answer queries"""
 
 import json
+import os
 import urllib.request
 
 import servers
 from etcd_server import Etcd
+from listing import pairs
 from rollcall_server import Server
 
 from .network import start_logged
 
 OURS, CLUSTER = "rollcall", "rollcall cluster"
+OURS_AGENT, CLUSTER_AGENT = f"{OURS}, agent", f"{CLUSTER}, agent"
 CONSUL_INTERVALS = {"Consul 10 s": "10s", "Consul 2 s": "2s"}
 HTTP, HTTPS, GRPC, TCP = CHECKS = ("HTTP", "HTTPS", "gRPC", "TCP")
 
@@ -83,6 +86,42 @@ class RollcallCluster(Rollcall):
         for host in self.network.backends[:3]:
             self.start_node(host, {"store.type": "etcd", "etcd.endpoints": etcd.endpoints,
                                    "etcd.node": f"node{host.number}"})
+
+
+class RollcallAgents:
+    """An agent on each backend host, which registers with the servers of `base` and runs the checks. In the cluster,
+    the subject's agent uses the node on its own host, so no other node has heard it before the host dies."""
+    domain = Rollcall.domain
+
+    def __init__(self, base):
+        self.base, self.title, self.name_servers = base, f"{base.title}, agent", base.name_servers
+        addresses = ",".join(f"{host.address}:5380" for host in self.name_servers)
+        for host in base.network.backends:
+            self.directory(host).mkdir(mode=0o755)
+            start_logged(host, os.environ["ROLLCALL"], "agent", "--server", addresses, "--address", host.address,
+                         "--engine", "none", "--services", self.directory(host))
+
+    def directory(self, host):
+        return host.directory / f"services-{len(self.name_servers)}"
+
+    def register(self, host, check, is_new, port=80):
+        service = {"name": self.service(check), "port": port, "check": Rollcall.SPECS[check].format(port=port)}
+        draft = self.directory(host) / ".draft"
+        draft.write_text(json.dumps({"service": service}))
+        draft.chmod(0o644)
+        draft.rename(self.directory(host) / f"{check}.json")
+
+    def drain(self):
+        subject, service = self.base.network.subject, self.service(HTTP)
+        instance, = (i for i in map(pairs, self.base.call(subject, "LIST", service)) if i["address"] == subject.address)
+        return self.base.call(subject, "DRAIN", service, instance["id"])
+
+    @staticmethod
+    def service(check):
+        return f"agent-{check.lower()}"
+
+    def name(self, check):
+        return f"{self.service(check)}.{self.domain}"
 
 
 class ConsulAgents:

@@ -10,7 +10,7 @@ import servers
 
 from .clients import CLIENTS, ClientHost
 from .network import Network
-from .systems import CHECKS, CONSUL_INTERVALS, HTTP, Consul, ConsulAgents, Rollcall, RollcallCluster
+from .systems import CHECKS, CONSUL_INTERVALS, HTTP, Consul, ConsulAgents, Rollcall, RollcallAgents, RollcallCluster
 from .watcher import Watcher
 
 CRASH, HANG, DEAD_HOST, STOP, ADD = EVENTS = ("crash", "hang", "dead-host", "stop", "add")
@@ -45,10 +45,12 @@ class Trial:
         if self.plan.has_consul:
             agents = ConsulAgents(self.network)
         self.network.start_backends(self.network.backends)
-        self.systems = [Rollcall(self.network, self.cleanup)]
-        groups = [self.systems[:1]]
+        standalone = Rollcall(self.network, self.cleanup)
+        self.systems = [standalone, RollcallAgents(standalone)]
+        groups = [list(self.systems)]
         if self.plan.has_cluster:
-            self.systems.append(RollcallCluster(self.network, self.cleanup))
+            cluster = RollcallCluster(self.network, self.cleanup)
+            self.systems += [cluster, RollcallAgents(cluster)]
         if agents is not None:
             agents.join()
             groups.append([Consul(agents, title) for title in CONSUL_INTERVALS])

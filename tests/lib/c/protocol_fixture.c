@@ -288,6 +288,7 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
     must(password == NULL || access_tokens_new(&(struct access_sources){.password = password}, &w->tokens, NULL) == 0);
     w->server = (struct command_server){.registry = w->registry,
                                         .publisher = deps.publisher,
+                                        .suspicions = core_suspicions(w->core),
                                         .host_instances = w->host_instances,
                                         .changelog = w->changelog,
                                         .alerts = w->alert_events,

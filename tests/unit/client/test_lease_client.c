@@ -86,7 +86,9 @@ static int step(void)
 {
     buf_reset(&net.requests);
     buf_reset(&net.attempts);
-    int rc = is_connected() ? 0 : lease_client_open(&f.client, &f.e);
+    int rc = lease_client_tend(&f.client, &f.e);
+    if (rc == 0 && !is_connected())
+        rc = lease_client_open(&f.client, &f.e);
     return rc != 0 ? rc : lease_client_sync(&f.client, &f.e);
 }
 
@@ -306,6 +308,7 @@ static void trouble_with_a_server_selects_the_next(void **state)
         net_reply("web 1", rows[i].reply);
         assert_int_equal(step(), rows[i].rc);
         assert_string_equal(f.e.text, rows[i].text);
+        assert_int_equal(lease_client_tend(&f.client, &f.e), 0);
         assert_false(is_connected());
         assert_int_equal(f.client.client.server_index, (i + 1) % 3);
     }
@@ -324,6 +327,7 @@ static void unavailable_server_is_kept_if_it_handles_something_or_is_alone(void 
     assert_true(is_connected());
     f.client.options.server = "a,b";
     assert_int_equal(step(), ERR_UNAVAILABLE);
+    assert_int_equal(lease_client_tend(&f.client, &f.e), 0);
     assert_false(is_connected());
 }
 

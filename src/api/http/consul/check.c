@@ -85,7 +85,8 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
         out->notes = instance_drain_reason(i);
     out->is_remote = false;
     out->status = CHECK_CRITICAL;
-    out->output = i->finding == FINDING_SILENT ? finding_rules[i->finding].text : instance_state_name(i->state);
+    bool is_doubted = instance_is_healthy(i) && instance_grade(i) == GRADE_DOUBTFUL;
+    out->output = is_doubted ? finding_rules[i->finding].text : instance_state_name(i->state);
     out->public_len = strlen(out->output);
 }
 

@@ -113,6 +113,8 @@ void conn_release(struct conn *conn)
     struct event ev = {.type = EVENT_SESSION_CLOSED, .u.closed.session = conn->client.id};
     bool has_session = conn->client.has_session;
 
+    if (conn->client.heartbeat_key != 0)
+        suspicions_disconnected(c->shared.suspicions, conn->client.heartbeat_key);
     release_slot(conn);
     if (has_session)
         core_event(c->core, &ev, c->shared.time);
@@ -285,6 +287,7 @@ int protocol_server_new(const struct protocol_module_deps *deps, const struct co
         .registry = parts->registry,
         .host_instances = parts->host_instances,
         .publisher = parts->publisher,
+        .suspicions = core_suspicions(deps->core),
         .changelog = parts->changelog,
         .time = deps->time,
         .version = PACKAGE_VERSION,

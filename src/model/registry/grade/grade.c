@@ -10,6 +10,7 @@
 const struct finding_rule finding_rules[N_FINDINGS] = {
     [FINDING_NONE] = {"none", GRADE_UP, false, ""},
     [FINDING_UNHEARD] = {"unheard", GRADE_UP, true, "the server hears no client at all, but its port is open"},
+    [FINDING_SUSPECTED] = {"suspected", GRADE_DOUBTFUL, false, "its host has just stopped answering"},
     [FINDING_SILENT] = {"silent", GRADE_DOUBTFUL, true, "its client is silent, so only its port can speak for it"},
     [FINDING_FAILING] = {"failing", GRADE_DOUBTFUL, false, "a check is failing"},
     [FINDING_UNPROBED] = {"unprobed", GRADE_LAST_RESORT, true, "its client is silent, and the server cannot probe it"},
@@ -89,6 +90,8 @@ enum finding grade_instance(const struct evidence *ev)
     enum finding of_checks = judge_all_checks(ev);
     enum finding of_silence = ev->is_silent ? judge_silence(ev) : FINDING_NONE;
     enum finding worst = MAX(of_checks, of_silence);
+    if (ev->is_suspected && !ev->is_silent)
+        worst = MAX(worst, FINDING_SUSPECTED);
 
     bool is_confirmed = !ev->is_silent || ev->probed.sign == SIGN_SUCCESS || ev->port.sign == SIGN_SUCCESS;
     bool has_succeeded = is_confirmed && worst < FINDING_FAILING;

@@ -20,6 +20,7 @@ const char *grade_name(enum grade grade); /* Returns "up", "doubtful", "last_res
 enum finding {
     FINDING_NONE,
     FINDING_UNHEARD,
+    FINDING_SUSPECTED,
     FINDING_SILENT,
     FINDING_FAILING, /* From here on, the instance is critical. */
     FINDING_UNPROBED,
@@ -66,6 +67,7 @@ struct evidence {
     struct observation probed;   /* The checks that the server runs, and TTL checks, which it times. */
     struct observation reported; /* Those that the agent runs. */
     uint32_t sighted_ms;         /* Since the server last had reason to doubt its own network; UINT32_MAX for never. */
+    bool is_suspected;           /* Its client's heartbeat is late, and its port has stopped answering SYNs. */
     bool is_silent;              /* Its client has stopped renewing. The remaining members matter only then. */
     uint32_t silent_ms;          /* Since its last renewal. */
     struct observation port;     /* The probe that the server adds if it runs no check. */

@@ -47,7 +47,7 @@ void checks_clear(struct instance_checks *checks)
     checks->n_suppressions = 0;
     checks->flap_ms = checks->suppressed_until_ms = 0;
     checks->renew_by_ms = 0;
-    checks->is_overdue = false;
+    checks->is_overdue = checks->is_suspected = false;
     checks->renewed_ms = checks->replied_ms = checks->supported_ms = checks->blind_ms = checks->named_ms = 0;
     spec_unref(checks->owner);
     checks->owner = NULL;
@@ -70,6 +70,7 @@ void checks_replace(struct entry *e, struct instance_checks *checks)
         checks->movable_ms = old->movable_ms;
         checks->blind_ms = old->blind_ms;
         checks->named_ms = old->named_ms;
+        checks->is_suspected = old->is_suspected;
         checks->suppressed_until_ms = old->suppressed_until_ms;
     }
     checks_free(e->pub.checks);

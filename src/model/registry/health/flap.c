@@ -23,14 +23,19 @@ static bool follows_checks(enum instance_state state)
     return instance_state_is_healthy(state) || state == STATE_CRITICAL;
 }
 
+static enum grade grade_without_suspicion(struct verdict v)
+{
+    return v.finding == FINDING_SUSPECTED ? GRADE_UP : finding_rules[v.finding].grade;
+}
+
 /* Returns whether the instance's checks take it out of its service's name, or back. */
 static bool is_flap(const struct instance *i, struct verdict to)
 {
     const struct verdict from = instance_stored_verdict(i);
     if (!follows_checks(from.state) || !follows_checks(to.state))
         return false;
-    return instance_would_be_chosen(i, finding_rules[from.finding].grade) !=
-           instance_would_be_chosen(i, finding_rules[to.finding].grade);
+    return instance_would_be_chosen(i, grade_without_suspicion(from)) !=
+           instance_would_be_chosen(i, grade_without_suspicion(to));
 }
 
 /* Adds one transition to the leaky bucket and returns whether the bucket overflows. Levels are expressed as the time

@@ -61,6 +61,7 @@ char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_M
 {
     const struct instance *i = change->u.change.instance;
     bool has_only_remote_checks = i->owner != NULL && instance_n_checks(i) == 0;
+    bool has_remote_finding = has_only_remote_checks && finding_is_notable(i->finding) && !spec_is_bound(i->spec);
     bool is_from_overlay = i->overlaid == STATE_CRITICAL || finding_rules[i->finding].is_from_silence;
     bool is_unexplained = is_from_overlay && !instance_is_overdue(i) && !is_critical(i->checks, find_worst(i->checks));
     if (change->u.change.reason != NULL)
@@ -69,7 +70,7 @@ char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_M
         snprintf(out, CHECKS_REASON_MAX, NODE_DOWN_REASON);
     else if (instance_has_lost_address(i, i->spec))
         snprintf(out, CHECKS_REASON_MAX, LOST_ADDRESS_REASON);
-    else if (has_only_remote_checks && finding_is_notable(i->finding) && !spec_is_bound(i->spec))
+    else if (i->finding == FINDING_SUSPECTED || has_remote_finding)
         snprintf(out, CHECKS_REASON_MAX, "%s", finding_rules[i->finding].text);
     else if (has_only_remote_checks && i->owner->unreachable_ms != 0)
         snprintf(out, CHECKS_REASON_MAX, "node %.100s is unreachable", i->owner->name);

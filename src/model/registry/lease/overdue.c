@@ -24,14 +24,17 @@ bool overdue_restart(struct entry *e, uint64_t now_ms)
     if (c == NULL)
         return false;
     bool was_running = c->renew_by_ms != 0;
+    bool ends_suspicion = c->is_suspected && !e->pub.is_silent;
+    if (ends_suspicion)
+        c->is_suspected = false;
     c->renew_timeout_ms = renew_timeout_ms(e->pub.spec);
     c->is_overdue = false;
     c->renewed_ms = e->pub.is_silent ? now_ms : 0;
     c->supported_ms = 0;
     if (c->renew_timeout_ms == 0)
-        return false;
+        return ends_suspicion;
     c->renew_by_ms = now_ms + c->renew_timeout_ms;
-    return !was_running;
+    return ends_suspicion || !was_running;
 }
 
 /* Returns whether the entry's RENEW_TIMEOUT is counting down. */
@@ -44,6 +47,7 @@ static bool is_running(const struct entry *e)
 static void set_overdue(struct instance_checks *c)
 {
     c->is_overdue = true;
+    c->is_suspected = false; /* The silence is the better evidence. */
     c->renew_by_ms = 0;
 }
 
@@ -59,7 +63,11 @@ bool verdict_implies_overdue(const struct instance *i, struct verdict v)
 
 void overdue_restore(struct entry *e, struct verdict v, uint64_t now_ms)
 {
-    if (e->pub.checks == NULL || !verdict_implies_overdue(&e->pub, v))
+    if (e->pub.checks == NULL)
+        return;
+    if (v.finding == FINDING_SUSPECTED)
+        e->pub.checks->is_suspected = true;
+    if (!verdict_implies_overdue(&e->pub, v))
         return;
     set_overdue(e->pub.checks);
     if (finding_rests_on_port(v.finding))

@@ -11,13 +11,13 @@
 /* Returns the spec's RENEW_TIMEOUT, the time without a renewal after which its client is silent. Returns 0 if it is not
  * set or the instance is permanent. */
 uint32_t renew_timeout_ms(const struct instance_spec *d);
-/* Restarts the RENEW_TIMEOUT countdown and clears is_overdue. Returns true if the countdown has started and was not
- * running before, so that the entry's timer needs rearming. */
+/* Restarts the RENEW_TIMEOUT countdown and clears is_overdue, and is_suspected unless the instance is stored as silent.
+ * Returns true if the entry's timer needs rearming. */
 bool overdue_restart(struct entry *e, uint64_t now_ms);
 /* Returns whether the client must have been silent for the instance to get this verdict. */
 bool verdict_implies_overdue(const struct instance *i, struct verdict v);
-/* Marks the renewal as overdue at once if the last known verdict implies that. Call it after overdue_restart for a
- * lease that started without a renewal, as after a restart. */
+/* Marks the renewal as overdue, or the host as suspected, if the last known verdict implies that. Call it after
+ * overdue_restart for a lease that started without a renewal, as after a restart. */
 void overdue_restore(struct entry *e, struct verdict v, uint64_t now_ms);
 /* Adjusts a running RENEW_TIMEOUT after this node has taken the instance over from `previous`. If that node's host is
  * reachable, the countdown stops until the next renewal. If it is not, and the instance is on that host, the time for

@@ -11,8 +11,10 @@
 #include "model/registry/lease/holder.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"
+#include "model/registry/lease/timer.h"
 
 #define SILENT_PERCENT 90    /* Of the lease, which leaves time to grade the instance before that ends. */
+#define SEARCH_MAX     1000  /* Bounds the cost of a mass failure in a large service. */
 #define EXTENSION_MS   10000 /* A revoked token is noticed within this time. */
 
 /* ── beginning and end ── */
@@ -103,8 +105,39 @@ uint64_t silence_limit_ms(const struct instance *i)
     return since_ms + (uint64_t)i->spec->lease_ms * SILENT_PERCENT / 100;
 }
 
+void suspicion_event(struct registry *r, const struct event *ev, uint64_t now_ms)
+{
+    struct instance *i = registry_find(r, ev->service, ev->id);
+    if (i == NULL || i->owner != NULL || i->checks == NULL)
+        return;
+    i->checks->is_suspected = ev->u.is_suspected;
+    entry_arm(r, entry_of(i), now_ms);
+}
+
+static bool is_suspected(const struct instance *i)
+{
+    return i->checks != NULL && i->checks->is_suspected;
+}
+
+bool instance_has_only_standbys(const struct instance *i)
+{
+    bool has_standby = false;
+    unsigned n_seen = 0;
+    LIST_FOR_EACH (const struct instance, other, &i->service->ordered, link) {
+        if (++n_seen > SEARCH_MAX)
+            break;
+        if (other == i || instance_grade(other) != GRADE_UP || is_suspected(other))
+            continue;
+        if (instance_priority(other) <= instance_priority(i))
+            return false;
+        has_standby = true;
+    }
+    return has_standby;
+}
+
 void silence_note_reply(struct instance *i, uint64_t now_ms)
 {
+    i->checks->is_suspected = false;
     if (i->is_silent && i->checks->replied_ms == 0)
         i->checks->replied_ms = now_ms;
 }
@@ -135,6 +168,7 @@ static bool is_silent(const struct instance *i, uint64_t now_ms)
 void silence_add_evidence(const struct instance *i, uint64_t now_ms, struct evidence *ev)
 {
     const struct entry *e = const_entry_of(i);
+    ev->is_suspected = is_suspected(i) && !instance_has_only_standbys(i);
     ev->is_silent = i->checks != NULL && is_silent(i, now_ms);
     if (!ev->is_silent)
         return;

@@ -1,0 +1,148 @@
+"""A dead host leaves DNS long before its client counts as silent, and nothing else does. The benchmark `failover` has
+the exact times, and tests/sim/test_names.c the rules."""
+
+import contextlib
+import signal
+import socket
+
+import pytest
+
+import hosts
+from agent_process import server_list
+from agent_site import put, served
+from certificates import write_secret
+from cli_process import CliProcess
+from cluster_failures import add_rule
+from etcd_server import Etcd
+from listing import listed, pairs
+from waiting import stays, wait_until
+
+PORT = 7400
+STALL_S = 4
+
+
+class Site:
+    """Hosts 0 to 2 can be servers, and all hosts can have an instance of the service "web"."""
+
+    def __init__(self, stack, make_server, start_agent, directory):
+        self.stack, self.make_server, self.start_agent, self.directory = stack, make_server, start_agent, directory
+        self.hosts = stack.enter_context(contextlib.closing(hosts.Hosts(6)))
+        self.nodes, self.addresses = [], []
+
+    def start_node(self, number, **options):
+        with self.hosts[number] as host:
+            self.nodes.append(self.make_server(registry=f"{host.address}:{PORT}", dns=f"{host.address}:53",
+                                               options={"registry.insecure": "yes", **options}))
+
+    def start_cluster(self):
+        etcd = self.stack.enter_context(Etcd(hosts=[self.hosts[5]]))
+        for number in range(3):
+            self.start_node(number, **{"store.type": "etcd", "etcd.endpoints": etcd.endpoints,
+                                       "etcd.node": f"node{number}"})
+
+    def add(self, number, client, nodes):
+        """Starts a backend and its client, which is "agent", "run" or "keep". Returns the client."""
+        with self.hosts[number] as host:
+            self.stack.enter_context(socket.create_server(("", 80)))
+            self.addresses.append(host.address)
+            if client == "agent":
+                put(self.directory / host.address, "web.json", {"name": "web", "port": 80, "check": "tcp://"})
+                return self.start_agent(nodes, "--services", self.directory / host.address, "--address", host.address)
+            words = ("register", "--keep", "web", host.address, 80)
+            if client == "run":
+                words = ("run", "--service", "web", "--address", host.address, "--port", 80, "--", "sleep", 100)
+            return self.stack.enter_context(CliProcess(nodes[0], *words, registry=server_list(nodes)))
+
+    def serves(self, *missing, nodes=None):
+        wanted = sorted(set(self.addresses) - {self.hosts[number].address for number in missing})
+        with self.hosts[5]:
+            return all(served(node, "web") == wanted for node in nodes or self.nodes)
+
+    def settle(self):
+        """Also leaves time for the first heartbeats and probes."""
+        wait_until(self.serves)
+        stays(self.serves, 1)
+
+    def findings(self, node):
+        with self.hosts[5]:
+            return {i["address"]: i["finding"] for i in listed(node, "web") if "finding" in i}
+
+    def expect_suspicion(self, number, nodes=None):
+        nodes = nodes or self.nodes
+        wait_until(lambda: self.serves(number, nodes=nodes))
+        assert all(self.findings(node) == {self.hosts[number].address: "suspected"} for node in nodes)
+
+
+@pytest.fixture
+def site(server, start_agent, tmp_path):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    with contextlib.ExitStack() as stack:
+        yield Site(stack, server, start_agent, tmp_path)
+
+
+def test_only_the_token_with_many_clients_is_told_to_slow_down(server, tmp_path):
+    tokens = write_secret(tmp_path / "tokens", "many many-secret-123 write=*\nfew few-secret-1234 write=*\n")
+    s = server(options={"access.tokens": tokens})
+
+    def next_heartbeats_ms(secret, n_clients):
+        pipeline = s.redis_unix(password=secret).pipeline(transaction=False)
+        for n in range(n_clients):
+            pipeline.execute_command("REGISTER", secret, "127.0.0.1", 9, "ID", n, "RENEW_TIMEOUT", 10, "HOLDER", n)
+        pipeline.execute()
+        for n in range(n_clients):
+            pipeline.execute_command("HEARTBEAT", n)
+        return pipeline.execute()
+
+    many, few = next_heartbeats_ms("many-secret-123", 1000), next_heartbeats_ms("few-secret-1234", 1)
+    assert many[0] < 1000 and many[-1] > 2000 and few[0] < 1000
+
+
+@pytest.mark.extended
+def test_a_dead_host_is_suspected_and_a_stalled_process_is_not(site):
+    site.start_node(0, **{"health.flap_changes": 1})
+    node, = site.nodes
+    clients = [site.add(number, client, [node]) for number, client in enumerate(("agent", "run", "keep"), 1)]
+    site.settle()
+    for client in clients:
+        client.signal(signal.SIGSTOP)
+    stays(site.serves, STALL_S)
+    for client in clients:
+        client.signal(signal.SIGCONT)
+    stays(site.serves, 1)
+    for number in 1, 2, 3:
+        site.hosts.cut(number)
+        site.expect_suspicion(number)
+        site.hosts.plug(number)
+        site.settle()
+    with site.hosts[5]:
+        assert {pairs(event)["event"] for event in node.call("EVENTS")} <= {"registered", "passing", "service_up"}
+    assert "its host has just stopped answering" in node.log()
+
+
+@pytest.mark.extended
+def test_a_cluster_needs_two_witnesses_and_notices_the_host_of_a_server(site):
+    site.start_cluster()
+    first, second, third = site.nodes
+    site.add(0, "agent", site.nodes)
+    site.add(3, "agent", [second])
+    site.add(4, "agent", [third])
+    site.settle()
+
+    end_fault = add_rule(site.hosts[1], f"ip daddr {site.hosts[3].address} drop")
+    stays(site.serves, STALL_S)
+    end_fault()
+
+    site.hosts.cut(4)
+    site.expect_suspicion(4)
+    site.hosts.plug(4)
+    site.settle()
+
+    first.signal(signal.SIGSTOP)
+    stays(lambda: site.serves(nodes=[second, third]), STALL_S)
+    first.signal(signal.SIGCONT)
+    site.settle()
+
+    site.hosts.cut(0)
+    site.expect_suspicion(0, [second, third])
+    stays(lambda: site.serves(0, nodes=[second, third]), 12)  # Another node adopts the instance meanwhile.
