@@ -57,7 +57,6 @@ libcli_a_SOURCES = \
 	src/cli/doctor/shares.h \
 	src/cli/doctor/snippet.c \
 	src/cli/doctor/snippet.h \
-	src/cli/doctor/virtual.c \
 	src/cli/export/catalog.c \
 	src/cli/export/catalog.h \
 	src/cli/export/export.c \
@@ -66,21 +65,14 @@ libcli_a_SOURCES = \
 	src/cli/export/format.h \
 	src/cli/export/format_balancers.c \
 	src/cli/export/format_hosts.c \
-	src/cli/export/format_nftables.c \
 	src/cli/export/format_prometheus.c \
 	src/cli/export/format_services.c \
 	src/cli/export/format_zone.c \
 	src/cli/export/formats.c \
-	src/cli/export/loader.c \
-	src/cli/export/loader.h \
-	src/cli/export/netfilter.c \
-	src/cli/export/netfilter.h \
 	src/cli/export/output.c \
 	src/cli/export/output.h \
 	src/cli/export/static_records.c \
 	src/cli/export/static_records.h \
-	src/cli/export/virtual.c \
-	src/cli/export/virtual.h \
 	src/cli/input/endpoint.c \
 	src/cli/input/endpoint.h \
 	src/cli/input/instance.c \
@@ -111,7 +103,15 @@ libcli_a_SOURCES = \
 	src/cli/token/file.c \
 	src/cli/token/file.h \
 	src/cli/token/remains.c \
-	src/cli/token/token.h
+	src/cli/token/token.h \
+	src/cli/virtual/doctor.c \
+	src/cli/virtual/loader.c \
+	src/cli/virtual/loader.h \
+	src/cli/virtual/netfilter.c \
+	src/cli/virtual/netfilter.h \
+	src/cli/virtual/rules.c \
+	src/cli/virtual/table.c \
+	src/cli/virtual/table.h
 # `rollcall` does not link libsys.a, which needs the event loop.
 libcli_a_SOURCES += src/platform/sys/sd_notify.c
 

@@ -21,7 +21,7 @@
 #include "client/server_info.h"
 #include "cli/export/catalog.h"
 #include "cli/export/export.h"
-#include "cli/export/loader.h"
+#include "cli/virtual/loader.h"
 #include "cli/signals.h"
 #include "platform/sys/sd_notify.h"
 

@@ -8,6 +8,8 @@
 #include "base/text/utf8.h"
 #include "cli/export/format.h"
 
+const struct format format_nftables = {.name = "nftables"};
+
 const struct format *const format_table[] = {
     &format_services, &format_hosts, &format_zone,     &format_prometheus,
     &format_haproxy,  &format_nginx, &format_nftables, NULL,

@@ -18,7 +18,7 @@
 #include "base/minmax.h"
 #include "base/xalloc.h"
 #include "cli/doctor/doctor.h"
-#include "cli/export/netfilter.h"
+#include "cli/virtual/netfilter.h"
 #include "cli/signals.h"
 #include "model/registry/token/token.h"
 

@@ -12,7 +12,7 @@
 #include "base/array.h"
 #include "base/minmax.h"
 #include "cli/export/export.h"
-#include "cli/export/loader.h"
+#include "cli/virtual/loader.h"
 
 #define INFO(rows)      "+" rows "\r\n"
 #define CHANGE(service) ">3\r\n+change\r\n:8\r\n%1\r\n+service\r\n+" service "\r\n"
@@ -194,7 +194,7 @@ int __wrap_client_receive(struct client *c, struct reply *out, struct err *e)
     return parse_reply(text, out, e);
 }
 
-/* These functions take the place of export.c, virtual.c and loader.c. */
+/* These functions take the place of export.c and of cli/virtual. */
 
 static int read_registry(const char *action, const struct client *c, struct err *e)
 {

@@ -1,7 +1,7 @@
 /* This host's copy of the virtual addresses and their targets, from which the nftables format is written. See
  * docs/design/virtual.md. */
-#ifndef CLI_EXPORT_VIRTUAL_H
-#define CLI_EXPORT_VIRTUAL_H
+#ifndef CLI_VIRTUAL_TABLE_H
+#define CLI_VIRTUAL_TABLE_H
 
 #include "base/buf.h"
 #include "client/client.h"
@@ -41,7 +41,7 @@ struct virtual_table { /* Initially zero. */
     uint64_t read_all_ms;      /* When all addresses must be read again, on the monotonic clock. */
     uint64_t hold_ms;          /* When is_held ends. */
     struct ip_endpoint server; /* The address of the server in use. */
-    struct buf networks;       /* This host's addresses, as struct host_network of virtual.c. */
+    struct buf networks;       /* This host's addresses, as struct host_network of table.c. */
 };
 
 void virtual_table_fini(struct virtual_table *t);
@@ -65,7 +65,7 @@ bool virtual_is_own_address(const struct virtual_table *t, const struct ip_endpo
 struct virtual_entry *virtual_find(const struct virtual_table *t, const struct ip_endpoint *at);
 bool virtual_has_target(const struct virtual_entry *v, const struct ip_endpoint *at);
 
-/* ── format_nftables.c ── */
+/* ── rules.c ── */
 
 /* Appends the input for nft that replaces the whole table in one transaction. */
 void nftables_write_table(const struct virtual_table *t, struct buf *out);

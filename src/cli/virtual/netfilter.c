@@ -4,7 +4,7 @@
  * this host tries one connection to the former target. */
 #include "config.h" /* _GNU_SOURCE */
 
-#include "cli/export/netfilter.h"
+#include "cli/virtual/netfilter.h"
 
 #include <endian.h>
 #include <errno.h>

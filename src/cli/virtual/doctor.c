@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "cli/export/netfilter.h"
+#include "cli/virtual/netfilter.h"
 
 /* Returns true if the name to look up is this virtual name in a domain. */
 static bool is_requested(const struct doctor *d, const char *name)

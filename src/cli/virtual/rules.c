@@ -12,14 +12,12 @@
 #include "base/hash.h"
 #include "base/io/file.h"
 #include "base/minmax.h"
-#include "cli/export/format.h"
-#include "cli/export/virtual.h"
+#include "cli/virtual/table.h"
 
 #define TABLE          "inet " NFTABLES_TABLE
 #define CHAIN_NAME_MAX (VIRTUAL_NAME_MAX + IP_ADDRESS_TEXT_MAX)
 #define RANDOM_RANGE   1000000
-
-const struct format format_nftables = {.name = "nftables"};
+#define HOST_TEXT_MAX  256
 
 /* Connections from outside are translated only if they come from containers or virtual machines: from a bridge or a
  * veth other than the uplink. The host would otherwise be a relay for its neighbours. */
@@ -72,7 +70,7 @@ struct chain_writer {
 
 static struct chain_writer chain_writer(const struct virtual_table *t, struct buf *out)
 {
-    char host[FORMAT_TEXT_MAX] = "", users[FORMAT_TEXT_MAX];
+    char host[HOST_TEXT_MAX] = "", users[HOST_TEXT_MAX];
     (void)gethostname(host, sizeof(host) - 1);
     bool has_namespaces = file_read_line("/proc/self/uid_map", users, sizeof(users)) > 0;
     return (struct chain_writer){.table = t,

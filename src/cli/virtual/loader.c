@@ -1,4 +1,4 @@
-#include "cli/export/loader.h"
+#include "cli/virtual/loader.h"
 
 #include <errno.h>
 #include <string.h>

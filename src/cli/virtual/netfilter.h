@@ -1,9 +1,9 @@
 /* Access to netfilter, which needs CAP_NET_ADMIN. Changes go through the programs nft and conntrack, because their
  * libraries are under the GPL. */
-#ifndef CLI_EXPORT_NETFILTER_H
-#define CLI_EXPORT_NETFILTER_H
+#ifndef CLI_VIRTUAL_NETFILTER_H
+#define CLI_VIRTUAL_NETFILTER_H
 
-#include "cli/export/virtual.h"
+#include "cli/virtual/table.h"
 
 #define NETFILTER_PROBES_MAX 64
 

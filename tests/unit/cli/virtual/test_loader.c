@@ -12,7 +12,7 @@
 
 #include "base/io/file.h"
 #include "base/minmax.h"
-#include "cli/export/loader.h"
+#include "cli/virtual/loader.h"
 
 #define WEB       "virtual.web 198.18.0.1:80"
 #define DB        "virtual.primary.db 198.18.0.2:5432"

@@ -1,7 +1,7 @@
 /* Keeps the table equal to the server's reply to VIRTUAL. After a change, only that service is read again.
  *
  * Names and addresses end up in firewall rules, so they are validated here, even those from the saved file. */
-#include "cli/export/virtual.h"
+#include "cli/virtual/table.h"
 
 #include <ifaddrs.h>
 #include <netinet/in.h>

@@ -1,9 +1,9 @@
 /* Implements `rollcall export --load`: keeps the kernel's table and the saved file equal to a struct virtual_table.
  * Failures are printed once and retried, and leave the previous rules in effect. */
-#ifndef CLI_EXPORT_LOADER_H
-#define CLI_EXPORT_LOADER_H
+#ifndef CLI_VIRTUAL_LOADER_H
+#define CLI_VIRTUAL_LOADER_H
 
-#include "cli/export/netfilter.h"
+#include "cli/virtual/netfilter.h"
 
 struct rule_loader {
     struct virtual_table *table; /* This and `path` are borrowed, and are set by the caller. The rest starts at zero. */

@@ -15,7 +15,7 @@
 
 #include "base/array.h"
 #include "base/io/file.h"
-#include "cli/export/netfilter.h"
+#include "cli/virtual/netfilter.h"
 #include "cli/signals.h"
 
 #define FDS_MAX 256
