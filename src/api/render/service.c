@@ -148,11 +148,17 @@ void render_virtual(struct writer *w, const struct render_context *context, cons
     writer_text(w, "name", v->name);
     writer_text(w, "address", ip_endpoint_text(&v->at, text));
     writer_number(w, "unusable", targets.n_unusable);
+    writer_number(w, "holders", targets.n_holders);
+    writer_open_array(w, "demoted");
+    for (size_t i = 0; i < targets.n_demoted; i++)
+        writer_text(w, NULL, ip_endpoint_text(&targets.demoted[i], text));
+    writer_close_array(w);
     writer_open_array(w, "targets");
     for (size_t i = 0; i < targets.n; i++) {
         writer_open_map(w, NULL);
         writer_text(w, "address", ip_endpoint_text(&targets.items[i].at, text));
         writer_number(w, "weight", targets.items[i].weight);
+        writer_bool(w, "up", targets.items[i].is_up);
         writer_close_map(w);
     }
     writer_close_array(w);

@@ -24,7 +24,7 @@ static const struct spec_limits limits = {
 struct record_header {
     const char *owner, *state, *finding, *reason, *service;
     struct spec_input in;
-    uint64_t lease_ms, drains, has_passed, blocked_until_ms;
+    uint64_t lease_ms, drains, has_passed, is_demoted, blocked_until_ms;
 };
 
 #define TEXT(member)   offsetof(struct record_header, member), false
@@ -38,6 +38,7 @@ static const struct record_field rows[] = {
     {"draining", NUMBER(drains)},
     {"passed", NUMBER(has_passed)},
     {"check_tags", TEXT(in.check_tags)},
+    {"demoted", NUMBER(is_demoted)},
     {"service", TEXT(service)},
     {"id", TEXT(in.id)},
     {"address", TEXT(in.address)},
@@ -100,6 +101,7 @@ static void write_instance(const struct store_op *op, const char *owner, struct 
         .state = instance_state_name(op->state),
         .drains = op->drains,
         .has_passed = op->has_passed,
+        .is_demoted = spec->is_demoted,
         .service = op->service,
         .in.id = op->id,
         .in.address = spec_address(spec, address),
@@ -202,12 +204,14 @@ static int read_instance(struct record_reader *r, const struct record_header *h,
     out->has_passed = h->has_passed != 0;
     out->owner = h->owner;
     out->health_reason = h->reason;
-    if (*attributes != '\0') {
-        int rc = spec_text_read(&r->attributes, attributes, &in, e);
-        if (rc != 0)
-            return rc;
-    }
-    return spec_new(&in, &limits, &out->spec, e);
+    int rc = 0;
+    if (*attributes != '\0')
+        rc = spec_text_read(&r->attributes, attributes, &in, e);
+    if (rc == 0)
+        rc = spec_new(&in, &limits, &out->spec, e);
+    if (rc == 0)
+        out->spec->is_demoted = h->is_demoted != 0;
+    return rc;
 }
 
 int record_read(struct record_reader *r, const char *path, const char *value, size_t len, struct record *out,

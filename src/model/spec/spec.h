@@ -100,6 +100,8 @@ struct instance_spec {
     bool has_v4 : 1, has_v6 : 1, has_host : 1; /* Either a host name or at least one IP address is set. */
     bool has_extra : 1;
     bool is_by_admin : 1; /* The author is AUTHOR_ADMIN. ATTRIBUTE_AUTHOR holds only the other authors. */
+    /* When its check tags last changed, it had answered that it lacks the others. A timeout is no answer. */
+    bool is_demoted : 1;
     uint8_t v4[4];
     uint8_t n_check_tags; /* How many of the n_tags come from a passing check with `tag=`. */
     uint16_t n_tags, n_meta, n_ports, n_checks;

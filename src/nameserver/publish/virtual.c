@@ -95,6 +95,7 @@ struct virtual_candidate {
     uint8_t region;  /* 0 if it is in all regions. */
     uint32_t weight; /* Its part of the instance's weight, in HOST_WEIGHT_UNIT. */
     uint64_t share;  /* Its weight as a target, or 0 if it is none. */
+    bool is_up;
 };
 
 struct virtual_search {
@@ -140,6 +141,7 @@ static int add_instance(struct virtual_search *s, const struct instance *i)
             return ERR_NOMEM;
         s->items = items;
         items[s->n++] = (struct virtual_candidate){.at = at,
+                                                   .is_up = instance_grade(i) == GRADE_UP,
                                                    .priority = instance_priority(i),
                                                    .region = pub_region_of(s->p->regions, i->spec),
                                                    .weight = MAX(instance_srv_weight(i) * HOST_WEIGHT_UNIT / n, 1)};
@@ -148,11 +150,12 @@ static int add_instance(struct virtual_search *s, const struct instance *i)
 }
 
 /* Adds the instances that DNS serves under the name, including standby instances. Returns 0 or ERR_NOMEM. */
-static int collect(struct virtual_search *s, const struct pub_name *name, uint32_t *n_unusable)
+static int collect(struct virtual_search *s, const struct pub_name *name, struct virtual_targets *out)
 {
     struct member_cursor at = {.list = pub_latest_list(name)};
     const struct served_name rules = pub_served_name(at.list, pub_head(name)->service);
     for (const struct instance *i = member_next_instance(&at); i != NULL; i = member_next_instance(&at)) {
+        out->n_holders++;
         if (!served_rules[instance_reason(i, rules)].is_in_name)
             continue;
         if (s->n_examined == EXAMINED_MAX)
@@ -161,9 +164,30 @@ static int collect(struct virtual_search *s, const struct pub_name *name, uint32
         if (add_instance(s, i) != 0)
             return ERR_NOMEM;
         if (s->n == n_before)
-            (*n_unusable)++;
+            out->n_unusable++;
     }
     return 0;
+}
+
+static bool is_demoted(const struct instance_spec *d, const char *tag)
+{
+    for (size_t k = 0; k < d->n_tags; k++)
+        if (label_equal(d->more->tags[k], tag))
+            return false;
+    return d->is_demoted;
+}
+
+static void collect_demoted(const struct virtual_search *s, const struct service *service, const char *tag,
+                            struct virtual_targets *out)
+{
+    LIST_FOR_EACH (const struct instance, i, &service->ordered, link) {
+        if (!is_demoted(i->spec, tag))
+            continue;
+        const struct address_set set = addresses_of(s, i);
+        unsigned n = s->is_v6 ? set.n_v6 : set.n_v4;
+        if (n > 0 && out->n_demoted < VIRTUAL_DEMOTED_MAX)
+            out->demoted[out->n_demoted++] = ip_endpoint_of(s->is_v6, s->is_v6 ? set.v6[0] : set.v4[0], i->spec->port);
+    }
 }
 
 /* ── weights ── */
@@ -238,7 +262,7 @@ static void take_part(const struct virtual_search *s, enum virtual_part part, st
         position += 2 * c->share;
         uint64_t end = MIN(position, to);
         if (start < end)
-            out->items[out->n++] = (struct virtual_target){c->at, end - start};
+            out->items[out->n++] = (struct virtual_target){c->at, end - start, c->is_up};
     }
 }
 
@@ -255,7 +279,9 @@ int publish_virtual_targets(struct publisher *p, const struct config_virtual *v,
         return 0;
     struct virtual_search s = {
         .p = p, .is_v6 = v->at.is_v6, .client_region = pub_region_of_client(p->regions, client, client_len)};
-    int rc = collect(&s, name, &out->n_unusable);
+    int rc = collect(&s, name, out);
+    if (v->tag[0] != '\0')
+        collect_demoted(&s, pub_head(name)->service, v->tag, out);
     if (rc == 0 && s.n > 0) {
         if (!share_by_region(&s, name))
             share_out(&s, 0, SPILLOVER_SLOTS);

@@ -5,15 +5,22 @@
 
 #include "nameserver/publish/publish.h"
 
+#define VIRTUAL_DEMOTED_MAX 64
+
 struct virtual_target {
     struct ip_endpoint at;
     uint64_t weight; /* Positive, and relative to the other targets of the address. */
+    bool is_up;      /* Its instance has that grade. */
 };
 
 struct virtual_targets {
     struct virtual_target *items; /* The caller frees it. */
     size_t n;
     uint32_t n_unusable; /* Served instances that have no port, or no ordinary address of the right family. */
+    uint32_t n_holders;  /* Instances of the name, whether or not they are served. */
+    /* For a tag, the first instances that lack it by their own answer. */
+    struct ip_endpoint demoted[VIRTUAL_DEMOTED_MAX];
+    size_t n_demoted;
 };
 
 /* Returns the addresses of a service in any spelling, or of all services for NULL, and sets *n. */

@@ -26,6 +26,21 @@ char *instance_checked_tags(const struct instance *i, char out[CHECK_TAGS_SIZE])
     return out;
 }
 
+void check_tags_tally(struct tag_tally *tally, const struct instance *i, size_t k, const struct check_state *c)
+{
+    const struct check_spec *check = &i->checks->specs[k];
+    bool has_expired = check->type == CHECK_TTL && c->expiry_ms == UINT64_MAX;
+    bool has_no_response = c->kind == FAILURE_TIMEOUT || c->kind == FAILURE_REFUSED;
+    if (!check->has_tag || c->status == CHECK_NONE)
+        return;
+    if (check_grants_tag(c))
+        check_tags_add(tally->granted, i->spec, check);
+    else if (has_expired || has_no_response || c->is_inconclusive)
+        tally->is_any_unanswered = true;
+    else
+        tally->is_any_denied = true;
+}
+
 /* Holders that hang together must not take the tag from each other. */
 static bool is_working(const struct instance *i)
 {
@@ -103,16 +118,19 @@ bool check_tags_are_outdated(const struct entry *e, uint64_t now_ms)
     return !spec_check_tags_are(e->pub.spec, tags);
 }
 
-int check_tags_prepare(struct registry *r, struct op *op, const char *granted, uint64_t now_ms)
+int check_tags_prepare(struct registry *r, struct op *op, const struct tag_tally *tally, uint64_t now_ms)
 {
     const struct entry *e = op->entry;
     char buffer[CHECK_TAGS_SIZE];
-    const char *tags = tags_to_write(e, granted, now_ms, buffer);
+    const char *tags = tags_to_write(e, tally->granted, now_ms, buffer);
     /* A static instance changes within this step, which can release only one spec. The timer retries immediately. */
     bool must_wait = e->is_static && r->dead_spec != NULL;
     if (must_wait || spec_check_tags_are(e->pub.spec, tags))
         return 0;
-    return spec_with_check_tags(e->pub.spec, tags, &op->spec);
+    int rc = spec_with_check_tags(e->pub.spec, tags, &op->spec);
+    if (rc == 0)
+        op->spec->is_demoted = tally->is_any_denied && !tally->is_any_unanswered;
+    return rc;
 }
 
 /* Casts doubt on a passing check, whose tag another instance has gained. If its target has stopped responding, it fails

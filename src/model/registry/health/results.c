@@ -257,17 +257,16 @@ int report_apply_with_tags(struct registry *r, struct op *op, uint64_t now_ms)
 {
     const struct ttl_selection reported = select_reported(op->entry, op->report.check);
     const struct instance *i = &op->entry->pub;
-    char tags[CHECK_TAGS_SIZE] = "";
+    struct tag_tally tally = {.granted = ""};
     for (size_t k = 0; k < instance_n_checks(i); k++) {
         struct check_state next = i->checks->states[k];
         if (is_selected(op->entry, k, reported)) {
             const struct check_result result = reported_result(i, k, &op->report, now_ms);
             (void)check_step(&next, &i->checks->specs[k], &result, now_ms);
         }
-        if (check_grants_tag(&next))
-            check_tags_add(tags, i->spec, &i->checks->specs[k]);
+        check_tags_tally(&tally, i, k, &next);
     }
-    int rc = check_tags_prepare(r, op, tags, now_ms);
+    int rc = check_tags_prepare(r, op, &tally, now_ms);
     if (rc == 0)
         rc = report_apply(op, now_ms);
     if (rc != 0) {

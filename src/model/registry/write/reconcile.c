@@ -173,9 +173,13 @@ static bool find_due_change(const struct entry *e, uint64_t now_ms, enum op_caus
 /* Allocates what the write of a due change needs. Returns 0 or ERR_NOMEM. */
 static int prepare_due_change(struct registry *r, struct op *op, uint64_t now_ms)
 {
-    char tags[CHECK_TAGS_SIZE];
-    if (op->cause == OP_STATE)
-        return check_tags_prepare(r, op, instance_checked_tags(&op->entry->pub, tags), now_ms);
+    if (op->cause == OP_STATE) {
+        const struct instance *i = &op->entry->pub;
+        struct tag_tally tally = {.granted = ""};
+        for (size_t k = 0; k < instance_n_checks(i); k++)
+            check_tags_tally(&tally, i, k, &i->checks->states[k]);
+        return check_tags_prepare(r, op, &tally, now_ms);
+    }
     if (op->cause != OP_SILENCE)
         return 0;
     int rc = silence_begin(op->entry, &op->spec);

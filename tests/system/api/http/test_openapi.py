@@ -80,7 +80,7 @@ def test_rare_members_are_described(api):
                              text))
     described = {name for node in walk(api.document) for name in node.get("properties", {})}
     map_keys, notifier_members = {"lan", "wan", "build", "dc", "role"}, {"sent", "failed", "waiting", "failing"}
-    only_in_resp = {"unusable"}  # of VIRTUAL
+    only_in_resp = {"unusable", "holders", "demoted", "up"}  # of VIRTUAL
     assert written - described == map_keys | notifier_members | only_in_resp
     optional = {name for node in walk(api.document) for name in node.get("properties", {})
                 if name.islower() and name not in node.get("required", [])}

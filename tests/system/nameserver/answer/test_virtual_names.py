@@ -180,6 +180,17 @@ def test_a_token_sees_only_the_addresses_of_its_services(server, tmp_path):
         client.execute_command("VIRTUAL", "db")
 
 
+def test_every_node_of_a_cluster_knows_whether_a_tag_was_lost_by_an_answer(cluster):
+    owner, other = cluster(2).nodes
+    assert apply(owner, "[service db]\nvirtual = primary=198.18.0.20:80\n").returncode == 0
+    for id in (1, 2, 3):
+        owner.call("REGISTER", "db", f"10.0.0.{id}", 80, "ID", id, "CHECK", "ttl 10m tag=primary")
+        owner.call("REPORT", "db", id, "passing")
+    owner.call("REPORT", "db", 1, "critical")
+    owner.call("REPORT", "db", 2, "critical", "", "FAILURE", "timeout")
+    wait_until(lambda: [(v["holders"], v["demoted"]) for v in virtuals(other)] == [(1, ["10.0.0.1:80"])])
+
+
 def test_explain_and_the_list_of_services_show_the_address(server):
     s = server(config=ONE)
     s.call("REGISTER", "web", "10.0.0.1", 80)

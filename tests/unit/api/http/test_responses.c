@@ -60,6 +60,8 @@ int __wrap_publish_virtual_targets(struct publisher *p, const struct config_virt
     if (targets_rc != 0)
         return targets_rc;
     *out = (struct virtual_targets){.items = calloc(1, sizeof(*out->items)), .n = 1, .n_unusable = 2};
+    out->n_holders = 3;
+    out->demoted[out->n_demoted++].port = 81;
     out->items[0] = (struct virtual_target){.at.port = 8080, .weight = 7};
     return 0;
 }
@@ -309,9 +311,9 @@ static void virtual_address_lists_its_targets_or_fails(void **state)
     struct json j = json_begin(&f.body, false);
     struct writer w = writer_json(&j);
     render_virtual(&w, &context, &v, NULL, 0);
-    requote(
-        "{'name':'virtual.web','address':'0.0.0.0:80','unusable':2,'targets':[{'address':'0.0.0.0:8080','weight':7}]}",
-        expected);
+    requote("{'name':'virtual.web','address':'0.0.0.0:80','unusable':2,'holders':3,'demoted':['0.0.0.0:81'],"
+            "'targets':[{'address':'0.0.0.0:8080','weight':7,'up':false}]}",
+            expected);
     assert_string_equal(buf_cstr(&f.body), expected);
     targets_rc = ERR_NOMEM;
     render_virtual(&w, &context, &v, NULL, 0);
