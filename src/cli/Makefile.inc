@@ -104,11 +104,15 @@ libcli_a_SOURCES = \
 	src/cli/token/file.h \
 	src/cli/token/remains.c \
 	src/cli/token/token.h \
+	src/cli/virtual/connections.c \
+	src/cli/virtual/connections.h \
 	src/cli/virtual/doctor.c \
 	src/cli/virtual/loader.c \
 	src/cli/virtual/loader.h \
 	src/cli/virtual/netfilter.c \
 	src/cli/virtual/netfilter.h \
+	src/cli/virtual/reach.c \
+	src/cli/virtual/reach.h \
 	src/cli/virtual/rules.c \
 	src/cli/virtual/table.c \
 	src/cli/virtual/table.h

@@ -238,6 +238,7 @@ static int write_rules(struct export_job *job, struct client *c, struct err *e)
     int rc = virtual_read(t, c, e);
     if (rc != 0)
         return rc;
+    virtual_inspect_routes(t);
     job->n_services = t->n;
     for (size_t i = 0; i < t->n; i++)
         job->run.n_instances += t->entries[i].n_targets;

@@ -3,8 +3,10 @@
 #include "cli/doctor/doctor.h"
 
 #include <string.h>
+#include <unistd.h>
 
-#include "cli/virtual/netfilter.h"
+#include "cli/virtual/reach.h"
+#include "cli/virtual/table.h"
 
 /* Returns true if the name to look up is this virtual name in a domain. */
 static bool is_requested(const struct doctor *d, const char *name)
@@ -41,7 +43,7 @@ static bool check_address(struct doctor *d, const struct reply *item, bool is_on
         doctor_report(d, state, "%s (%s) gets no rules, because it " VIRTUAL_REAL_HOST, name, text);
         return false;
     }
-    int rc = netfilter_check_rules(&at);
+    int rc = reach_check_rules(&at);
     bool is_empty = reply_field_list(item, "targets")->n == 0;
     if (rc == ERR_IO) {
         buf_printf(&d->advice,
@@ -49,7 +51,7 @@ static bool check_address(struct doctor *d, const struct reply *item, bool is_on
                    ip_endpoint_address(&at, address));
         doctor_report(d, state, "this host has no route to %s (%s), so connections to it fail", name, text);
     } else if (rc != 0) {
-        buf_puts(&d->advice, "apt-get install nftables conntrack\nsystemctl enable --now rollcall-virtual\n"
+        buf_puts(&d->advice, "apt-get install nftables conntrack iproute2\nsystemctl enable --now rollcall-virtual\n"
                              "# If it runs already: journalctl -u rollcall-virtual\n");
         doctor_report(d, state, "this host has no rules for %s (%s), so connections to it fail", name, text);
     } else if (is_empty && reply_field_number(item, "unusable", 0) > 0) {
@@ -61,6 +63,24 @@ static bool check_address(struct doctor *d, const struct reply *item, bool is_on
         return true;
     }
     return false;
+}
+
+/* firewalld accepts every translated connection before it consults a zone. */
+static void check_firewalld(struct doctor *d)
+{
+    char forwards[DOCTOR_FILE_MAX];
+    bool is_running = doctor_can_access(d, "/sys/fs/cgroup/system.slice/firewalld.service", F_OK) ||
+                      doctor_can_access(d, "/run/firewalld.pid", F_OK);
+    if (!is_running || !doctor_read(d, "/proc/sys/net/ipv4/ip_forward", forwards) || forwards[0] != '1')
+        return;
+    buf_puts(&d->advice, "# To keep an interface from them, add a table of your own:\n"
+                         "nft add table inet isolate\n"
+                         "nft add chain inet isolate early '{ type filter hook prerouting priority raw; }'\n"
+                         "nft add rule inet isolate early iifname INTERFACE ip daddr VIRTUAL-ADDRESS drop\n");
+    doctor_report(
+        d, DOCTOR_WARNING,
+        "firewalld lets this host's containers and virtual machines use virtual addresses, even from the zone "
+        "drop");
 }
 
 void doctor_virtual(struct doctor *d)
@@ -83,6 +103,8 @@ void doctor_virtual(struct doctor *d)
     if (is_ok && n_checked > 0)
         doctor_report(d, DOCTOR_OK, "this host has the rules for %zu virtual address%s", n_checked,
                       n_checked == 1 ? "" : "es");
+    if (n_checked > 0)
+        check_firewalld(d);
     if (is_one_name && reply_is_error(&r, "NOPERM"))
         doctor_report(d, DOCTOR_WARNING, "this host's token may not read the service, so it gets no rules for %s",
                       d->service);

@@ -1,3 +1,6 @@
+/* The table is loaded in one transaction if possible, and afterwards only the chains that have changed. If nft rejects
+ * a transaction, it is divided until the parts succeed or the failing address is found. That is routine in a user
+ * namespace, where a transaction is limited to about 300 rules. */
 #include "cli/virtual/loader.h"
 
 #include <errno.h>
@@ -8,10 +11,12 @@
 #include "base/io/file.h"
 #include "base/xalloc.h"
 #include "cli/cli.h"
+#include "cli/virtual/netfilter.h"
 
-#define TICK_MS  500
-#define RETRY_MS 2000
-#define SAVE_MS  5000 /* Waiting for the disk after every change would delay the next one. */
+#define TICK_MS     500
+#define RETRY_MS    2000
+#define PIECE_LINES 200  /* These fit into a transaction in a user namespace. */
+#define SAVE_MS     5000 /* Waiting for the disk after every change would delay the next one. */
 
 /* Prints an error unless the previous attempt has failed too. */
 static void report(bool *has_failed, int rc, const struct err *e, const char *impact)
@@ -21,58 +26,149 @@ static void report(bool *has_failed, int rc, const struct err *e, const char *im
     *has_failed = rc != 0;
 }
 
-static void report_conntrack(struct rule_loader *l, int rc, const struct err *e)
+/* Loads the rules, if there are any, and empties the buffer. */
+static int load(struct rule_loader *l, struct buf *rules, struct err *e)
 {
-    if (rc != 0)
-        report(&l->has_conntrack_failed, rc, e, "connections to a dead host wait for their timeout");
+    xbuf_check(rules);
+    if (rules->len == 0)
+        return 0;
+    l->is_unsaved = true;
+    int rc = netfilter_load(rules, e);
+    buf_reset(rules);
+    return rc;
 }
 
-/* Loads the whole table if that is needed, and otherwise the chains that have changed, if any. */
-static int load(struct rule_loader *l, struct err *e)
+/* Loads the change of one entry in as many transactions as its size needs. */
+static void load_entry(struct rule_loader *l, struct virtual_entry *v)
+{
+    struct buf rules = {0}, piece = {0};
+    struct err e = {.code = 0};
+    int rc = 0;
+    nftables_write_changes(l->table, v, 1, &rules);
+    char *rest = (char *)(uintptr_t)xbuf_cstr(&rules);
+    for (size_t n_lines = 1; rc == 0 && *rest != '\0'; n_lines++) {
+        buf_printf(&piece, "%s\n", strsep(&rest, "\n"));
+        if (n_lines % PIECE_LINES != 0 && *rest != '\0')
+            continue;
+        rc = load(l, &piece, &e);
+        v->is_in_kernel |= rc == 0;
+    }
+    if (rc != 0 && !v->has_failed)
+        cli_fail(CLI_REFUSED, "%s: %s; retrying", v->name, e.text);
+    if (rc != 0)
+        l->retry_ms = clock_mono_ms() + RETRY_MS;
+    v->has_failed = rc != 0;
+    v->is_changed = false;
+    buf_fini(&rules);
+    buf_fini(&piece);
+}
+
+static void mark_loaded(struct virtual_entry *first, size_t n)
+{
+    for (struct virtual_entry *v = first; v < first + n; v++) {
+        if (v->is_changed) {
+            v->is_in_kernel = true;
+            v->has_failed = false;
+            v->is_changed = false;
+        }
+    }
+}
+
+/* Loads the changes of `n` entries. Sets has_failed in those that nft rejects. */
+static void load_changes(struct rule_loader *l, struct virtual_entry *first, size_t n)
+{
+    struct buf rules = {0};
+    if (n == 1 && first->is_changed) {
+        load_entry(l, first);
+        return;
+    }
+    nftables_write_changes(l->table, first, n, &rules);
+    int rc = load(l, &rules, NULL);
+    buf_fini(&rules);
+    if (rc == 0) {
+        mark_loaded(first, n);
+    } else {
+        load_changes(l, first, n / 2);
+        load_changes(l, first + n / 2, n - n / 2);
+    }
+}
+
+/* Replaces the table. Returns 0, or ERR_UNAVAILABLE if nft rejects even a table without addresses. */
+static int load_table(struct rule_loader *l, struct err *e)
 {
     struct virtual_table *t = l->table;
     struct buf rules = {0};
-    int rc = 0;
-    t->needs_full_load |= l->is_inherited;
-    l->is_inherited = false;
-    if (t->needs_full_load)
-        nftables_write_table(t, &rules);
-    else
-        nftables_write_changes(t, &rules);
-    xbuf_check(&rules);
-    if (rules.len > 0) {
-        rc = netfilter_load(&rules, e);
-        l->is_unsaved = true;
+    nftables_write_table(t, &rules);
+    int rc = load(l, &rules, e);
+    bool is_complete = rc == 0;
+    if (!is_complete) {
+        nftables_write_base(t, &rules);
+        rc = load(l, &rules, e);
     }
     buf_fini(&rules);
-    if (rc == 0 && t->needs_full_load) {
-        l->handle = netfilter_table_handle();
-        report_conntrack(l, netfilter_move_untranslated(t, e), e);
+    if (rc != 0)
+        return rc;
+    l->handle = netfilter_table_handle();
+    for (size_t i = 0; i < t->n; i++) {
+        t->entries[i].is_in_kernel = false;
+        t->entries[i].is_changed = true;
     }
-    t->needs_full_load = rc != 0;
-    return rc;
+    if (is_complete)
+        mark_loaded(t->entries, t->n);
+    else
+        load_changes(l, t->entries, t->n);
+    t->needs_full_load = false;
+    l->has_new_routes = false;
+    connections_move_untranslated(&l->connections, t);
+    return 0;
+}
+
+static bool has_failed_entry(const struct virtual_table *t)
+{
+    for (size_t i = 0; i < t->n; i++)
+        if (t->entries[i].has_failed)
+            return true;
+    return false;
+}
+
+/* Reviews the connections if a loaded change may concern them. */
+static void review_connections(struct rule_loader *l, bool is_due)
+{
+    const struct virtual_table *t = l->table;
+    for (const struct virtual_entry *v = t->entries; v < t->entries + t->n; v++)
+        if (!v->has_failed)
+            is_due |= v->has_lost_target || v->has_doubtful || v->has_replaced;
+    if (is_due)
+        connections_review(&l->connections, t);
+    for (struct virtual_entry *v = t->entries; v < t->entries + t->n; v++) {
+        if (!v->has_failed) {
+            v->has_lost_target = false;
+            v->has_doubtful = false;
+            v->has_replaced = false;
+        }
+    }
 }
 
 void loader_apply(struct rule_loader *l)
 {
     struct virtual_table *t = l->table;
     struct err e = {.code = 0};
-    if (clock_mono_ms() < l->retry_ms)
+    bool is_taking_over = l->is_inherited; /* The earlier process may have had suspects. */
+    if (l->has_load_failed && clock_mono_ms() < l->retry_ms)
         return;
-    bool is_partial = !t->needs_full_load;
-    int rc = load(l, &e);
-    if (rc != 0 && is_partial) /* The table may have been deleted. */
-        rc = load(l, &e);
+    t->needs_full_load |= l->is_inherited || netfilter_table_handle() != l->handle;
+    l->is_inherited = false;
+    if (!t->needs_full_load) {
+        load_changes(l, t->entries, t->n);
+        /* The map of source addresses may still have a different one for a target that has returned. */
+        t->needs_full_load = l->has_new_routes && has_failed_entry(t);
+    }
+    int rc = t->needs_full_load ? load_table(l, &e) : 0;
     report(&l->has_load_failed, rc, &e, "the previous rules remain; retrying");
-    if (rc != 0) {
+    if (rc == 0)
+        review_connections(l, is_taking_over);
+    else
         l->retry_ms = clock_mono_ms() + RETRY_MS;
-        return;
-    }
-    report_conntrack(l, netfilter_move_pending(t, &l->probes, &e), &e);
-    for (size_t i = 0; i < t->n; i++) {
-        t->entries[i].is_changed = false;
-        t->entries[i].has_lost_target = false;
-    }
 }
 
 static void save(struct rule_loader *l)
@@ -94,6 +190,7 @@ int loader_start(struct rule_loader *l, struct err *e)
 {
     struct buf saved = {0};
     l->changes_fd = netfilter_subscribe();
+    l->routes_fd = netfilter_subscribe_routes();
     l->handle = netfilter_table_handle();
     l->is_inherited = l->handle != 0;
     if (file_read(l->path, &saved) == 0) {
@@ -106,7 +203,7 @@ int loader_start(struct rule_loader *l, struct err *e)
     l->table->needs_full_load = !l->is_inherited;
     if (l->is_inherited)
         return 0;
-    return load(l, e);
+    return load_table(l, e);
 }
 
 uint64_t loader_tick(void *loader)
@@ -117,14 +214,21 @@ uint64_t loader_tick(void *loader)
     if (!is_missing && clock_mono_ms() < l->tick_ms)
         return l->tick_ms;
     virtual_inspect_host(l->table);
+    if (netfilter_has_changed(l->routes_fd)) {
+        l->has_new_routes = true;
+        virtual_inspect_routes(l->table);
+    }
     uint64_t handle = netfilter_table_handle();
     bool is_replaced = handle == 0 || handle != l->handle;
     if (is_replaced && !l->has_load_failed)
         cli_fail(CLI_OK, "the table inet " NFTABLES_TABLE " was deleted or replaced; loading it again");
     l->table->needs_full_load |= is_replaced;
-    if (l->table->needs_full_load)
+    bool is_retry_due = has_failed_entry(l->table) && clock_mono_ms() >= l->retry_ms;
+    for (size_t i = 0; is_retry_due && i < l->table->n; i++)
+        l->table->entries[i].is_changed |= l->table->entries[i].has_failed;
+    if (l->table->needs_full_load || is_retry_due)
         loader_apply(l);
-    netfilter_reset_dead(l->table, &l->probes);
+    connections_tick(&l->connections, l->table);
     if (l->is_unsaved && clock_mono_ms() >= l->save_ms)
         save(l);
     l->tick_ms = clock_mono_ms() + TICK_MS;
@@ -142,4 +246,5 @@ void loader_stop(struct rule_loader *l, bool removes_rules)
         cli_fail(CLI_REFUSED, "%s; the rules remain", e.text);
     buf_fini(&rules);
     close(l->changes_fd);
+    close(l->routes_fd);
 }

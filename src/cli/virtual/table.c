@@ -14,10 +14,12 @@
 #include "base/xalloc.h"
 #include "cli/cli.h"
 #include "cli/export/catalog.h"
+#include "cli/virtual/reach.h"
 
 #define HOLD_MS          30000
 #define READ_ALL_MS      60000 /* Neither WATCH nor INFO reveals a change of the regions or of the token's rights. */
 #define SINGLE_READS_MAX 16    /* If more addresses are stale, one request reads them all. */
+#define HANDOVER_MS      15000 /* An instance that has shared a tag for longer has not newly gained it. */
 #define WEIGHT_MAX       (UINT64_C(1) << 40)
 
 void virtual_table_fini(struct virtual_table *t)
@@ -36,22 +38,15 @@ struct virtual_entry *virtual_find(const struct virtual_table *t, const struct i
     return NULL;
 }
 
-bool virtual_has_target(const struct virtual_entry *v, const struct ip_endpoint *at)
+const struct rule_target *virtual_find_target(const struct virtual_entry *v, const struct ip_endpoint *at)
 {
     for (size_t i = 0; i < v->n_targets; i++)
         if (ip_endpoint_is_equal(&v->targets[i].at, at))
-            return true;
-    return false;
+            return &v->targets[i];
+    return NULL;
 }
 
 /* ── this host ── */
-
-/* An address of an interface. The structure has no padding, so arrays can be compared as bytes. */
-struct host_network {
-    uint8_t address[16];
-    uint8_t prefix_len;
-    bool is_v6;
-};
 
 static struct ip_endpoint socket_endpoint(const struct sockaddr *address)
 {
@@ -129,6 +124,23 @@ void virtual_inspect_host(struct virtual_table *t)
     omit_real_hosts(t);
 }
 
+/* Returns true if the source address for `at` has changed. */
+static bool update_source(const struct ip_endpoint *at, struct ip_endpoint *source)
+{
+    const struct ip_endpoint before = *source;
+    reach_source(at, source);
+    return !ip_endpoint_is_equal(&before, source);
+}
+
+void virtual_inspect_routes(struct virtual_table *t)
+{
+    for (struct virtual_entry *v = t->entries; v < t->entries + t->n; v++) {
+        t->needs_full_load |= update_source(&v->at, &v->source);
+        for (size_t i = 0; i < v->n_targets; i++)
+            t->needs_full_load |= update_source(&v->targets[i].at, &v->targets[i].source);
+    }
+}
+
 /* ── entries ── */
 
 /* Sets the name and the address of a zeroed entry. Returns false if either is invalid. */
@@ -142,9 +154,9 @@ static bool parse_head(const char *name, const char *address, struct virtual_ent
 }
 
 /* Appends a target. Returns false if it is invalid. */
-static bool add_target(struct virtual_entry *v, const char *address, uint64_t weight)
+static bool add_target(struct virtual_entry *v, const char *address, uint64_t weight, bool is_up)
 {
-    struct rule_target target = {.weight = weight};
+    struct rule_target target = {.weight = weight, .is_up = is_up};
     if (!ip_endpoint_parse(address, &target.at) || !ip_endpoint_is_ordinary(&target.at))
         return false;
     if (target.at.is_v6 != v->at.is_v6 || weight == 0 || weight > WEIGHT_MAX)
@@ -154,16 +166,23 @@ static bool add_target(struct virtual_entry *v, const char *address, uint64_t we
     return true;
 }
 
-static bool has_same_targets(const struct virtual_entry *a, const struct virtual_entry *b)
+/* Notes how the targets of `next` differ from those of `v`, and finds their source addresses. */
+static void compare_targets(struct virtual_entry *v, const struct virtual_entry *next)
 {
-    if (a->n_targets != b->n_targets)
-        return false;
-    for (size_t i = 0; i < a->n_targets; i++) {
-        const struct rule_target *x = &a->targets[i], *y = &b->targets[i];
-        if (!ip_endpoint_is_equal(&x->at, &y->at) || x->weight != y->weight)
-            return false;
+    v->is_changed |= v->n_targets != next->n_targets;
+    for (size_t i = 0; i < next->n_targets; i++) {
+        struct rule_target *target = &next->targets[i];
+        bool is_in_place = i < v->n_targets && ip_endpoint_is_equal(&v->targets[i].at, &target->at);
+        const struct rule_target *old = is_in_place ? &v->targets[i] : virtual_find_target(v, &target->at);
+        v->is_changed |= !is_in_place || old->weight != target->weight;
+        v->has_doubtful |= !target->is_up && (old == NULL || old->is_up);
+        if (old != NULL)
+            target->source = old->source;
+        else
+            reach_source(&target->at, &target->source);
     }
-    return true;
+    for (size_t i = 0; v->is_changed && i < v->n_targets && !v->has_lost_target; i++)
+        v->has_lost_target = virtual_find_target(next, &v->targets[i].at) == NULL;
 }
 
 static bool is_held(const struct virtual_table *t, const struct virtual_entry *v)
@@ -171,8 +190,8 @@ static bool is_held(const struct virtual_table *t, const struct virtual_entry *v
     return v->is_held && clock_mono_ms() < t->hold_ms;
 }
 
-/* Adds a parsed entry, or updates the one with its address. Takes over its targets. */
-static void merge(struct virtual_table *t, const struct virtual_entry *next)
+/* Adds a parsed entry, or updates the one with its address. Takes over its targets, and returns the entry. */
+static struct virtual_entry *merge(struct virtual_table *t, const struct virtual_entry *next)
 {
     struct virtual_entry *v = virtual_find(t, &next->at);
     if (v == NULL) {
@@ -184,6 +203,8 @@ static void merge(struct virtual_table *t, const struct virtual_entry *next)
     if (strcmp(v->name, next->name) != 0 || v->at.port != next->at.port) {
         CSTR_COPY(v->name, next->name);
         v->at = next->at;
+        reach_source(&v->at, &v->source);
+        v->holder = next->holder;
         v->is_held = false;
         t->needs_full_load = true;
     }
@@ -192,16 +213,13 @@ static void merge(struct virtual_table *t, const struct virtual_entry *next)
     v->has_unusable = next->has_unusable;
     v->is_stale = false;
     if (next->n_targets == 0 && is_held(t, v))
-        return;
+        return v;
     v->is_held = false;
-    if (!has_same_targets(v, next)) {
-        v->is_changed = true;
-        for (size_t i = 0; i < v->n_targets && !v->has_lost_target; i++)
-            v->has_lost_target = !virtual_has_target(next, &v->targets[i].at);
-    }
+    compare_targets(v, next);
     free(v->targets);
     v->targets = next->targets;
     v->n_targets = next->n_targets;
+    return v;
 }
 
 /* Merges a line "# NAME ADDRESS [TARGET WEIGHT]...", and ignores any other. */
@@ -214,7 +232,7 @@ static void restore_line(struct virtual_table *t, char *rest)
     bool is_valid = parse_head(name, cstr_or_empty(strsep(&rest, " ")), &v);
     while (is_valid && rest != NULL) {
         const char *address = strsep(&rest, " ");
-        is_valid = add_target(&v, address, number_or(strsep(&rest, " "), WEIGHT_MAX, 0));
+        is_valid = add_target(&v, address, number_or(strsep(&rest, " "), WEIGHT_MAX, 0), true);
     }
     if (is_valid)
         merge(t, &v);
@@ -263,20 +281,50 @@ bool virtual_mark_stale(struct virtual_table *t, const char *service)
     return has_any;
 }
 
+static bool list_has_endpoint(const struct reply *list, const struct ip_endpoint *wanted)
+{
+    struct ip_endpoint at;
+    for (size_t i = 0; i < list->n; i++)
+        if (ip_endpoint_parse(reply_text(&list->items[i], ""), &at) && ip_endpoint_is_equal(&at, wanted))
+            return true;
+    return false;
+}
+
+/* Notices a failover: the sole holder of a tag has answered that it lacks the tag, and another has newly gained it.
+ * Either may happen first. */
+static void follow_holder(struct virtual_entry *v, const struct reply *item)
+{
+    struct sole_holder *holder = &v->holder;
+    int64_t n_holders = reply_field_number(item, "holders", 0);
+    bool is_gain_recent = holder->shared_ms == 0 || clock_mono_ms() - holder->shared_ms < HANDOVER_MS;
+    if (v->n_targets > 0 && is_gain_recent && list_has_endpoint(reply_field_list(item, "demoted"), &holder->at)) {
+        v->replaced = holder->at;
+        v->has_replaced = true;
+        *holder = (struct sole_holder){.shared_ms = 0};
+    }
+    if (n_holders == 1 && v->n_targets == 1)
+        *holder = (struct sole_holder){.at = v->targets[0].at};
+    else if (n_holders > 1 && holder->shared_ms == 0)
+        holder->shared_ms = clock_mono_ms();
+}
+
 /* Merges one item of the reply to VIRTUAL. Returns 0 or ERR_FORMAT. */
 static int merge_item(struct virtual_table *t, const struct reply *item, struct err *e)
 {
     const struct reply *targets = reply_field_list(item, "targets");
     struct virtual_entry v = {.has_unusable = reply_field_number(item, "unusable", 0) > 0};
     bool is_valid = parse_head(reply_field_text(item, "name", ""), reply_field_text(item, "address", ""), &v);
-    for (size_t i = 0; is_valid && i < targets->n; i++)
-        is_valid = add_target(&v, reply_field_text(&targets->items[i], "address", ""),
-                              (uint64_t)reply_field_number(&targets->items[i], "weight", 0));
+    for (size_t i = 0; is_valid && i < targets->n; i++) {
+        const struct reply *target = &targets->items[i];
+        bool is_up = reply_field(target, "up") == NULL || reply_field_is_true(target, "up"); /* 1.1 does not say. */
+        is_valid = add_target(&v, reply_field_text(target, "address", ""),
+                              (uint64_t)reply_field_number(target, "weight", 0), is_up);
+    }
     if (!is_valid) {
         free(v.targets);
         return err_set(e, ERR_FORMAT, "invalid reply to VIRTUAL: expected names, addresses and weights");
     }
-    merge(t, &v);
+    follow_holder(merge(t, &v), item);
     return 0;
 }
 

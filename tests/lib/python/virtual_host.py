@@ -23,7 +23,7 @@ class Rules:
         self.programs = directory / "bin"
         self.path, self.log_path = directory / "rules.nft", directory / "rules.log"
         self.programs.mkdir()
-        self.tools = {name: tools.Tool(name) for name in ("nft", "conntrack")}
+        self.tools = {name: tools.Tool(name) for name in ("nft", "conntrack", "ss")}
         for name, tool in self.tools.items():
             (self.programs / name).symlink_to(tool.program)
         self.process = None

@@ -1,13 +1,12 @@
 """Real connections through the rules of `rollcall export --format nftables`, between network namespaces."""
 
-import collections
 import contextlib
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
-import threading
 from concurrent.futures import ThreadPoolExecutor, wait
 from pathlib import Path
 
@@ -15,14 +14,11 @@ import pytest
 
 import hosts
 from cli_process import CliProcess
-from lan import LanHost
-from virtual_host import Rules, endpoint
+from virtual_site import DB, SETTINGS, WEB, WEB6, ask, open_site
 from waiting import TIMEOUT_S, stays, wait_until
 
 pytestmark = pytest.mark.extended
 
-WEB, WEB6, DB = "198.18.0.10", "fd00:18::10", "198.18.0.20"
-SETTINGS = f"[service web]\nvirtual = {WEB}:80, [{WEB6}]:80\n[service db]\nvirtual = primary={DB}:5432\n"
 TOKEN = "app-0123456789abcdef"
 FIREWALL = """table inet firewall {
     chain input { type filter hook input priority 0; policy drop; iif lo accept; ct state established,related accept; }
@@ -30,116 +26,10 @@ FIREWALL = """table inet firewall {
 }"""
 
 
-class Site:
-    """The client host has the rules, and its default route leads to the server's host, which does not forward."""
-
-    def __init__(self, make_server, directory, cleanup):
-        self.cleanup = cleanup
-        self.hosts = cleanup.enter_context(contextlib.closing(hosts.Hosts(0)))
-        for host in (LanHost(directory / "client"), *(hosts.Namespace() for _ in range(3))):
-            self.hosts.add(host)
-        self.client, self.router, self.a, self.b = self.hosts
-        self.client.write("resolv.conf", f"nameserver {self.router.address}\n")
-        for host in self.hosts:
-            host.address6 = f"fd00::{host.number + 1}"
-            host.run("ip", "address", "add", f"{host.address6}/64", "dev", "eth0", "nodad")
-        self.client.run("ip", "route", "add", "default", "via", self.router.address)
-        self.client.run("ip", "-6", "route", "add", "default", "via", self.router.address6)
-        with self.router:
-            self.server = make_server(config=SETTINGS, options={"registry.insecure": "yes"},
-                                      dns=f"{self.router.address}:53", registry=f"{self.router.address}:5380")
-        self.rules = Rules(self.client, f"{self.router.address}:5380", directory)
-        cleanup.callback(self.rules.close)
-
-    def call(self, *words):
-        with self.router:
-            return self.server.call(*words)
-
-    def configure(self, text):
-        self.server.write("rollcalld.conf", text)
-        self.server.signal(signal.SIGHUP)
-
-    def rollcall(self, *args):
-        with self.client:
-            return subprocess.run([*self.client.wrapper, self.server.client, "-s", self.rules.server, *args],
-                                  stdout=subprocess.PIPE, text=True, timeout=TIMEOUT_S, check=False).stdout
-
-    def listen(self, host, address, port):
-        """Starts a backend that answers each byte with its ADDRESS:PORT, and returns that."""
-        family = socket.AF_INET6 if ":" in address else socket.AF_INET
-        with host:
-            listener = socket.create_server((address, port), family=family)
-        self.cleanup.enter_context(listener)
-        self.cleanup.callback(listener.shutdown, socket.SHUT_RDWR)
-        name = endpoint(address, port)
-
-        def talk(connection):
-            with connection, contextlib.suppress(OSError):
-                while connection.recv(1):
-                    connection.sendall(name.encode())
-
-        def accept():
-            with contextlib.suppress(OSError):
-                while True:
-                    threading.Thread(target=talk, args=(listener.accept()[0],), daemon=True).start()
-
-        threading.Thread(target=accept, daemon=True).start()
-        return name
-
-    def backend(self, host, port, *attributes, address=None, service="web"):
-        """Starts and registers a backend, whose ID is its port."""
-        address = address or host.address
-        name = self.listen(host, address, port)
-        self.call("REGISTER", service, address, port, "ID", port, *attributes)
-        return name
-
-    def start(self, *targets):
-        self.rules.start()
-        self.rules.wait_for(WEB, *targets)
-
-    def connect(self, address=WEB, port=80, host=None, timeout=TIMEOUT_S):
-        with host or self.client:
-            return socket.create_connection((address, port), timeout)
-
-    def request(self, *args, **kw):
-        with self.connect(*args, **kw) as connection:
-            return ask(connection)
-
-    def shares(self, n, *args, **kw):
-        return collections.Counter(self.request(*args, **kw) for _ in range(n))
-
-    def attach(self, address, link, bridge=None):
-        """Returns a new namespace at the other end of a veth of the client host, which may be a port of a bridge."""
-        guest = self.cleanup.enter_context(contextlib.closing(hosts.Namespace()))
-        guest.address = address
-        self.client.run("ip", "link", "add", link, "type", "veth", "peer", "name", "eth0", "netns",
-                        f"/proc/self/fd/{guest.fd}", pass_fds=[guest.fd])
-        self.client.run("ip", "link", "set", link, *(["master", bridge] if bridge else []), "up")
-        guest.run("ip", "address", "add", f"{address}/24", "dev", "eth0")
-        guest.run("ip", "link", "set", "eth0", "up")
-        return guest
-
-    def containers(self, n):
-        self.client.run("ip", "link", "add", "br0", "up", "type", "bridge")
-        self.client.run("ip", "address", "add", "172.17.0.1/24", "dev", "br0")
-        self.client.run("sysctl", "net.ipv4.ip_forward=1")
-        guests = [self.attach(f"172.17.0.{i + 2}", f"veth{i}", "br0") for i in range(n)]
-        for guest in guests:
-            guest.run("ip", "route", "add", "default", "via", "172.17.0.1")
-        return guests
-
-
-def ask(connection):
-    connection.sendall(b"?")
-    return connection.recv(100).decode()
-
-
 @pytest.fixture
 def site(server, tmp_path):
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    with contextlib.ExitStack() as cleanup:
-        yield Site(server, tmp_path, cleanup)
+    with open_site(server, tmp_path) as site:
+        yield site
 
 
 # ── choosing an instance ──
@@ -214,15 +104,6 @@ def test_without_load_a_watch_writes_the_file_and_leaves_the_kernel_alone(site):
     assert site.rules.run("nft", "list", "ruleset") == ""
 
 
-def test_the_rules_load_in_a_user_namespace(site, tmp_path):
-    """As in an LXC container, where Linux forbids rules that rewrite packets."""
-    site.call("REGISTER", "web", "192.0.2.1", 8001)
-    nft = site.rules.tools["nft"]
-    script = 'ip link set lo up; ip address add 192.0.2.1 dev lo; "$0" -s unix:$1 export -f nftables | "$2" -f -'
-    subprocess.run(["unshare", "--user", "--map-root-user", "--net", "sh", "-ec", script, os.environ["ROLLCALL"],
-                    site.server.unix_path, nft.program], env=nft.env, check=True)
-
-
 # ── existing connections ──
 
 @pytest.mark.parametrize("virtual, family", [(WEB, socket.AF_INET), (WEB6, socket.AF_INET6)])
@@ -243,32 +124,6 @@ def test_a_pending_connection_to_a_removed_instance_moves_on(site, virtual, fami
         assert ask(connection) == other
 
 
-def test_an_established_connection_survives_a_drain_but_is_reset_if_its_host_is_dead(site):
-    drained, dead = site.backend(site.a, 8001), site.backend(site.b, 8002)
-    site.start(drained, dead)
-    with site.connect() as one, site.connect() as two:
-        connections = {ask(one): one, ask(two): two}
-        site.call("DRAIN", "web", 8001)
-        site.rules.wait_for(WEB, dead)
-        site.hosts.cut(site.b.number)
-        site.call("DEREGISTER", "web", 8002)
-        site.rules.wait_log(f"reset the connections to {dead}")
-        with pytest.raises(ConnectionResetError):
-            ask(connections[dead])
-        assert ask(connections[drained]) == drained
-
-
-def test_the_connections_to_all_instances_of_a_dead_host_are_reset(site):
-    dead = site.backend(site.b, 8002), site.backend(site.b, 8003)
-    site.start(*dead)
-    with site.connect() as one, site.connect() as two:
-        assert {ask(one), ask(two)} == set(dead)
-        site.hosts.cut(site.b.number)
-        site.call("HOST", site.b.address, "DRAIN")
-        for backend in dead:
-            site.rules.wait_log(f"reset the connections to {backend}")
-
-
 def test_an_established_connection_outlasts_the_last_virtual_address(site):
     backend = site.backend(site.a, 8001)
     site.start(backend)
@@ -284,14 +139,6 @@ def test_an_established_connection_outlasts_the_last_virtual_address(site):
 
 
 # ── routes, containers and firewalls ──
-
-def test_an_instance_behind_a_second_interface_needs_no_route_to_the_first(site):
-    remote = site.attach("192.168.5.2", "eth1")
-    site.client.run("ip", "address", "add", "192.168.5.1/24", "dev", "eth1")
-    backend = site.backend(remote, 8001)
-    site.start(backend)
-    assert site.request() == backend
-
 
 @pytest.mark.parametrize("bridge_netfilter", [0, 1])
 def test_a_container_reaches_a_remote_instance_a_neighbour_and_its_host(site, bridge_netfilter):
@@ -498,15 +345,6 @@ def test_a_scoped_token_follows_its_services_and_doctor_names_the_others(site, t
     wait_until(lambda: site.rules.targets("198.18.0.77") == set(), 45, "a poll, before the periodic read after 60 s")
 
 
-def test_a_huge_service_is_limited_and_does_not_block_the_others(site):
-    with site.router, site.server.redis().pipeline(transaction=False) as requests:
-        for i in range(4200):
-            requests.execute_command("REGISTER", "db", f"10.1.{i // 250}.{i % 250 + 1}", 80, "TAG", "primary")
-        requests.execute()
-    site.start(site.backend(site.a, 8001))
-    assert len(site.rules.targets(DB)) == 4096
-
-
 def test_a_silent_server_is_replaced_by_the_next(site, server):
     with site.b:
         second = server(config=SETTINGS, options={"registry.insecure": "yes"}, registry=f"{site.b.address}:5380")
@@ -522,11 +360,64 @@ def test_the_rules_stay_while_nft_fails_and_catch_up_afterwards(site):
     site.start(old)
     (site.rules.programs / "nft").rename(site.rules.programs / "away")
     new = site.backend(site.b, 8002)
-    site.rules.wait_log("nft failed: the program is not installed; the previous rules remain")
+    site.rules.wait_log("virtual.web: nft failed: the program is not installed")
     stays(lambda: site.request() == old, 0.3)
     (site.rules.programs / "away").rename(site.rules.programs / "nft")
     site.rules.wait_for(WEB, old, new)
     assert site.rules.log().count("nft failed") == 1
+
+
+def test_a_service_that_nft_rejects_affects_only_itself(site):
+    nft = site.rules.programs / "nft"
+    program = nft.resolve()
+    nft.unlink()
+    nft.write_text(f'''#!/bin/sh
+        rules=$(/bin/cat)
+        case $rules in *10.9.9.9*) echo rejected; exit 1 ;; esac
+        echo "$rules" | {program} "$@"''')
+    nft.chmod(0o755)
+    old, db = site.backend(site.a, 8001), site.backend(site.a, 8003, "TAG", "primary", service="db")
+    site.start(old)
+    site.call("REGISTER", "db", "10.9.9.9", 80, "TAG", "primary")
+    site.rules.wait_log("virtual.primary.db: nft failed: rejected")
+    new = site.backend(site.b, 8002)
+    site.rules.wait_for(WEB, old, new)
+    assert site.request(DB, 5432) == db
+    site.rules.nft("flush ruleset")
+    site.rules.wait_for(WEB, old, new)
+    nft.unlink()
+    nft.symlink_to(program)
+    site.rules.wait_for(DB, db, "10.9.9.9:80")
+
+
+@pytest.fixture
+def unprivileged_site(server, tmp_path):
+    """The client is like an LXC container. Linux limits its transactions, and forbids rules that rewrite packets."""
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    with subprocess.Popen(["unshare", "--user", "--map-root-user", "--net", "sh", "-c", "echo; read -r _"],
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE) as holder:
+        holder.stdout.readline()
+        client = hosts.Namespace()
+        client.close()
+        client.fd = os.open(f"/proc/{holder.pid}/ns/net", os.O_RDONLY)
+        with open_site(server, tmp_path, client) as site:
+            site.rules.through = ["nsenter", "--user", "--target", str(holder.pid)]
+            yield site
+
+
+def test_a_huge_service_loads_in_an_unprivileged_container_and_does_not_block_the_others(unprivileged_site):
+    site = unprivileged_site
+    with site.router, site.server.redis().pipeline(transaction=False) as requests:
+        for i in range(4200):
+            requests.execute_command("REGISTER", "db", f"10.1.{i // 250}.{i % 250 + 1}", 80, "TAG", "primary")
+        requests.execute()
+    own = site.backend(site.client, 8001)
+    site.start(own)
+    site.rules.wait_for(WEB, own, site.backend(site.a, 8002))
+    assert len(site.rules.targets(DB)) == 4096
+    assert len(site.shares(2)) == 2
+    assert "failed" not in site.rules.log()
 
 
 def test_it_needs_nft_to_start_but_not_conntrack(site):
@@ -599,6 +490,28 @@ def test_doctor_says_that_the_address_of_a_real_host_gets_no_rules(site, is_serv
     site.server.wait_log("event=reloaded")
     (status, message), = findings(site, "virtual.web")
     assert status == "error" and "in a network of this host or is the server's address" in message
+
+
+def test_doctor_says_that_firewalld_admits_containers_and_its_remedy_works(site, tmp_path):
+    container, = site.containers(1)
+    backend = site.backend(site.a, 8001)
+    site.backend(site.a, 8002, address=site.a.address6)
+    site.start(backend)
+    site.rules.nft("""table inet firewalld { chain filter_FORWARD { type filter hook forward priority 10;
+        ct state established,related accept; ct status dnat accept; iifname br0 drop; }; }""")  # as for the zone drop
+    assert site.request(host=container) == backend
+    root = tmp_path / "root"
+    (root / "run").mkdir(parents=True)
+    (root / "proc").symlink_to("/proc")
+    assert [status for status, _ in findings(site, "--root", root)] == ["ok"]
+    (root / "run/firewalld.pid").touch()
+    status, message = findings(site, "--root", root)[-1]
+    assert status == "warning" and "firewalld" in message
+    advice = site.rollcall("doctor", "--root", root).replace("INTERFACE", "br0").replace("VIRTUAL-ADDRESS", WEB)
+    site.rules.nft("\n".join(re.findall(r"^ *nft (.*)", advice.replace("'", ""), re.MULTILINE)))
+    with pytest.raises(TimeoutError):
+        site.connect(host=container, timeout=0.5)
+    assert site.request() == backend
 
 
 def test_config_apply_refuses_an_address_on_which_the_server_listens(site, tmp_path):

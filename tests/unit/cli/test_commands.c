@@ -18,7 +18,8 @@
 #include "base/minmax.h"
 #include "base/xalloc.h"
 #include "cli/doctor/doctor.h"
-#include "cli/virtual/netfilter.h"
+#include "cli/virtual/reach.h"
+#include "cli/virtual/table.h"
 #include "cli/signals.h"
 #include "model/registry/token/token.h"
 
@@ -38,7 +39,7 @@ int __wrap_client_send(struct client *c, const struct buf *requests, struct err 
 int __wrap_client_call(struct client *c, const char *const *argv, size_t argc, struct reply *out, struct err *e);
 bool __wrap_client_may_use(struct client *c, enum feature feature);
 unsigned __wrap_sleep(unsigned seconds);
-int __wrap_netfilter_check_rules(const struct ip_endpoint *virtual);
+int __wrap_reach_check_rules(const struct ip_endpoint *virtual);
 int __wrap_getifaddrs(struct ifaddrs **out);
 
 static void encode(json_t *value)
@@ -144,7 +145,7 @@ unsigned __wrap_sleep(unsigned seconds)
     return 0;
 }
 
-int __wrap_netfilter_check_rules(const struct ip_endpoint *virtual)
+int __wrap_reach_check_rules(const struct ip_endpoint *virtual)
 {
     return f.rules_rc;
 }

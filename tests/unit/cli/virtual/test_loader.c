@@ -13,6 +13,7 @@
 #include "base/io/file.h"
 #include "base/minmax.h"
 #include "cli/virtual/loader.h"
+#include "cli/virtual/netfilter.h"
 
 #define WEB       "virtual.web 198.18.0.1:80"
 #define DB        "virtual.primary.db 198.18.0.2:5432"
@@ -29,7 +30,8 @@ static struct {
     const char *host_address; /* in a /24 */
     bool has_kernel_changed;
     unsigned n_failing_loads;
-    int conntrack_rc, disk_rc;
+    int disk_rc;
+    const char *fields; /* Two more fields for each item of the reply, or NULL. */
 } f;
 
 /* ── fakes ── */
@@ -101,7 +103,7 @@ int __wrap_file_replace(const char *path, const void *data, size_t len, mode_t m
     return f.disk_rc;
 }
 
-/* These functions take the place of netfilter.c. */
+/* These functions take the place of netfilter.c, reach.c and connections.c. */
 
 int netfilter_load(const struct buf *rules, struct err *e)
 {
@@ -127,26 +129,36 @@ int netfilter_subscribe(void)
     return -1;
 }
 
+int netfilter_subscribe_routes(void)
+{
+    return -1;
+}
+
 bool netfilter_has_changed(int fd)
 {
     return f.has_kernel_changed;
 }
 
-int netfilter_move_pending(const struct virtual_table *t, struct netfilter_probes *probes, struct err *e)
+void reach_source(const struct ip_endpoint *at, struct ip_endpoint *out)
 {
-    for (size_t i = 0; i < t->n; i++)
+}
+
+void connections_review(struct connection_watch *w, const struct virtual_table *t)
+{
+    for (size_t i = 0; i < t->n; i++) {
         if (t->entries[i].has_lost_target)
             buf_printf(&f.log, "move %s; ", t->entries[i].name);
-    return f.conntrack_rc != 0 ? err_set(e, f.conntrack_rc, "conntrack failed") : 0;
+        if (t->entries[i].has_replaced)
+            buf_puts(&f.log, "reset; ");
+    }
 }
 
-int netfilter_move_untranslated(const struct virtual_table *t, struct err *e)
+void connections_move_untranslated(struct connection_watch *w, const struct virtual_table *t)
 {
     buf_puts(&f.log, "move untranslated; ");
-    return 0;
 }
 
-void netfilter_reset_dead(const struct virtual_table *t, struct netfilter_probes *probes)
+void connections_tick(struct connection_watch *w, const struct virtual_table *t)
 {
 }
 
@@ -165,7 +177,8 @@ static void put_item(char *words)
 {
     bool has_unusable = *words == '!';
     words += has_unusable;
-    buf_printf(&f.reply, "%%4\r\n+unusable\r\n:%d\r\n+name\r\n+%s\r\n", has_unusable, strsep(&words, " "));
+    buf_printf(&f.reply, "%%%d\r\n%s", f.fields != NULL ? 6 : 4, f.fields != NULL ? f.fields : "");
+    buf_printf(&f.reply, "+unusable\r\n:%d\r\n+name\r\n+%s\r\n", has_unusable, strsep(&words, " "));
     buf_printf(&f.reply, "+address\r\n+%s\r\n", strsep(&words, " "));
     char *items[8];
     size_t n = 0;
@@ -357,40 +370,78 @@ static void shares_are_counted_where_that_is_exact(void **state)
     assert_rules_have("10.1.0.1 numgen random mod 1000000 < 1 ");
 }
 
+#define HOLDERS(n)  "+holders\r\n:" #n "\r\n+demoted\r\n*0\r\n"
+#define ONE_DEMOTED "+holders\r\n:1\r\n+demoted\r\n*1\r\n+10.1.0.1:81\r\n"
+
+static void share_tag_for(uint64_t ms)
+{
+    f.fields = HOLDERS(1);
+    change("db", DB ONE);
+    f.fields = HOLDERS(2);
+    change("db", DB ONE TWO);
+    f.now_ms += ms;
+    buf_reset(&f.log);
+    f.fields = ONE_DEMOTED;
+    change("db", DB TWO);
+}
+
+static void a_tag_that_was_shared_for_15_s_is_not_handed_over(void **state)
+{
+    start(DB ONE);
+    share_tag_for(14999);
+    assert_did("read db; load changes; move virtual.primary.db; reset; ");
+    change("db", DB TWO);
+    assert_did("read db; ");
+    share_tag_for(15000);
+    assert_did("read db; load changes; move virtual.primary.db; ");
+}
+
 /* ── the loader ── */
 
 static void failed_load_is_reported_once_and_retried_after_2_s(void **state)
 {
     start(WEB ONE);
-    f.n_failing_loads = 3;
+    f.n_failing_loads = 2;
     change("web", WEB TWO);
-    assert_did("read web; load changes; load all; " NFT_ERROR);
-    f.handle = 0;
-    tick_after(1999);
+    assert_did("read web; load changes; virtual.web: nft failed; retrying; ");
+    tick_after(1500);
     assert_did("");
-    f.now_ms++;
-    loader_apply(&f.loader);
-    assert_did("load all; ");
+    tick_after(500);
+    assert_did("load changes; ");
+    tick_after(2000);
+    assert_did("load changes; move virtual.web; ");
+    f.n_failing_loads = 4;
+    f.handle = 0;
+    change("web", WEB ONE);
+    assert_did("read web; load all; load all; " NFT_ERROR);
+    tick_after(2000);
+    assert_did("load all; load all; save; ");
     tick_after(2000);
     assert_did(FULL_LOAD "move virtual.web; ");
-    f.n_failing_loads = 2;
-    change("web", WEB ONE);
-    assert_did("read web; load changes; load all; " NFT_ERROR);
 }
 
-static void failures_of_conntrack_and_of_the_disk_are_reported_once(void **state)
+static void a_rejected_table_is_loaded_in_parts(void **state)
+{
+    start(WEB ONE "," DB TWO);
+    f.n_failing_loads = 1;
+    f.handle = 0;
+    tick_after(500);
+    assert_non_null(strstr(buf_cstr(&f.log), "load all; load all; load changes; move untranslated; "));
+    assert_rules_have("add chain inet rollcall virtual.web/");
+    buf_reset(&f.log);
+    f.n_failing_loads = 2;
+    change(NULL, WEB ONE TWO "," DB TWO ONE);
+    assert_did("read all; load changes; load changes; virtual.web: nft failed; retrying; load changes; ");
+    assert_rules_have("flush chain inet rollcall virtual.primary.db/");
+}
+
+static void a_failure_of_the_disk_is_reported_once(void **state)
 {
     start(WEB ONE);
-    f.conntrack_rc = ERR_UNAVAILABLE;
     f.disk_rc = ERR_IO;
     change("web", WEB ONE TWO);
-    assert_did("read web; load changes; conntrack failed; connections to a dead host wait for their timeout; ");
-    f.conntrack_rc = 0;
-    change("web", WEB ONE TWO);
-    f.conntrack_rc = ERR_UNAVAILABLE;
-    change("web", WEB ONE TWO);
     tick_after(4500);
-    assert_did("read web; read web; ");
+    assert_did("read web; load changes; ");
     tick_after(500);
     assert_did("save; cannot write rules: Read-only file system; a reboot would start with older rules; retrying; ");
     tick_after(5000);
@@ -447,8 +498,10 @@ int main(void)
         TEST(omissions_are_reported_once),
         TEST(rules_follow_the_addresses_of_the_host),
         TEST(shares_are_counted_where_that_is_exact),
+        TEST(a_tag_that_was_shared_for_15_s_is_not_handed_over),
         TEST(failed_load_is_reported_once_and_retried_after_2_s),
-        TEST(failures_of_conntrack_and_of_the_disk_are_reported_once),
+        TEST(a_rejected_table_is_loaded_in_parts),
+        TEST(a_failure_of_the_disk_is_reported_once),
         TEST(only_a_missing_table_is_restored_before_the_next_tick),
         TEST(inherited_rules_stay_until_a_server_replies),
     };
