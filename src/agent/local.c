@@ -10,6 +10,7 @@
 #include "base/arena.h"
 #include "base/hash.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "model/registry/check.h"
 #include "control/servicefile/file.h"
@@ -147,6 +148,7 @@ struct spec_parts {
     const struct agent_host *host;
     const char *address; /* NULL keeps the address */
     char id[INSTANCE_ID_MAX + 1], source[SOURCE_MAX + 1];
+    char host_address[ADDRESS_TEXT_MAX]; /* the first of host->address, because a Consul node has only one */
     const char **checks;
     size_t n_checks;
     struct meta *meta;
@@ -247,6 +249,8 @@ static void edit_registered(struct spec_input *in, const void *parts)
     set_target(in, p);
     in->source = p->source;
     in->holder = NULL; /* The lease client adds the agent's. */
+    in->host_name = node_name_is_valid(p->host->name) ? p->host->name : "localhost"; /* The server then names it. */
+    in->host_address = p->host_address;
     in->meta = p->meta;
     in->n_meta = p->n_meta;
     if (in->renew_timeout == NULL)
@@ -273,6 +277,7 @@ static int derive_registered(const struct local_instance *i, const struct agent_
         p.checks[p.n_checks++] = CHECK_OF_CONTAINER;
     write_id(d->id, host->suffix, p.id);
     write_source(&i->stated, host->name, p.source);
+    CSTR_COPY_UNTIL(p.host_address, host->address, ",");
     select_meta(&p, d);
     return xcheck_code(spec_edit(d, edit_registered, &p, out, e));
 }

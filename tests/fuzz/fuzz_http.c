@@ -9,6 +9,7 @@
 
 #include "base/must.h"
 #include "api/http/consul/ids.h"
+#include "api/http/consul/nodes.h"
 #include "tests/lib/c/http_fixture.h"
 
 #define TOKENS "ci 12345678 read=* write=web\n"

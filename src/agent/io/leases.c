@@ -9,6 +9,7 @@
 
 #include "base/hash.h"
 #include "base/log.h"
+#include "base/must.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
@@ -191,10 +192,20 @@ static void on_outcome(struct lease_client *c, struct lease *lease, enum lease_o
 
 /* ── requests ── */
 
+static void omit_host(struct spec_input *in, const void *unused)
+{
+    in->host_name = in->host_address = NULL;
+}
+
 static void encode_register(struct lease_client *c, struct lease *lease, struct buf *requests)
 {
     const struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
-    spec_request_encode(requests, a->service, a->spec, NULL, lease->names_holder ? lease->holder : NULL, false);
+    struct instance_spec *older = NULL;
+    if (!CONTAINER_OF(c, struct leases, client)->knows_host_name)
+        must(xcheck_code(spec_edit(a->spec, omit_host, NULL, &older, NULL)) == 0);
+    const char *holder = lease->names_holder ? lease->holder : NULL;
+    spec_request_encode(requests, a->service, older != NULL ? older : a->spec, NULL, holder, false);
+    spec_unref(older);
 }
 
 static size_t encode_reports(struct lease_client *c, struct lease *lease, bool only_failures, struct buf *requests)
@@ -298,6 +309,11 @@ static int set_goals(struct lease_client *c, bool is_renewal, struct err *e)
         if (rc != 0)
             return rc;
     }
+    bool knows_host_name = client_may_use(&c->client, FEATURE_HOST_NAME);
+    if (knows_host_name != l->knows_host_name)
+        MAP_FOR_EACH (struct agent_lease, a, &l->by_key, node)
+            a->lease.has_new_spec |= a->spec != NULL;
+    l->knows_host_name = knows_host_name;
     l->probing_ms = 0;
     MAP_FOR_EACH (struct agent_lease, a, &l->by_key, node)
         a->lease.goal = a->item != NULL ? update_wanted(a) : goal_of_unwanted(l, a, is_renewal);

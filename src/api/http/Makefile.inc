@@ -30,6 +30,8 @@ libhttp_a_SOURCES += \
 	src/api/http/consul/health.c \
 	src/api/http/consul/ids.c \
 	src/api/http/consul/ids.h \
+	src/api/http/consul/nodes.c \
+	src/api/http/consul/nodes.h \
 	src/api/http/consul/params.c \
 	src/api/http/consul/regex.c \
 	src/api/http/consul/regex.h \

@@ -7,8 +7,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "api/http/consul/nodes.h"
 #include "base/array.h"
 #include "base/hash.h"
+#include "base/text/cstr.h"
 
 #define SLOTS         256
 #define CACHE_KEY_MAX 256
@@ -117,6 +119,9 @@ static struct http_cache_slot *slot_of(struct http_call *call, struct http_cache
     key->len = 1;
     key->text[0] = (char)call->is_synced;      /* affects the X-Consul-Effective-Consistency header */
     key_append(key, call->server->datacenter); /* a reload can change it */
+    key_append(key, call->server->has_agent_per_host ? "h" : ""); /* likewise; it affects the nodes */
+    if (cstr_equal(http_param(call, "near"), "_agent"))
+        key_append(key, consul_agent_name(call));
     key_append(key, call->args[0]);
     key_append(key, http_is_allowed(call, RIGHT_WRITE, call->args[0]) ? "w" : ""); /* affects check output */
     for (size_t i = 0; i < t->n_params; i++) {

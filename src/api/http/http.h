@@ -155,6 +155,12 @@ struct http_names {
     size_t n;
 };
 
+/* Two hosts that use one Consul ServiceID. */
+struct http_conflict {
+    const char *service, *id;
+    const char *holder, *caller; /* the host that has registered the instance, and the one that would remove it */
+};
+
 /* State shared by all requests. Pointers are borrowed unless noted otherwise. */
 struct http_server {
     const struct core_deps *deps;           /* registry, publisher, change log, health scheduler and store */
@@ -167,6 +173,7 @@ struct http_server {
     const char *node;              /* the name of this server */
     const char *node_address;      /* this server's IP address, such as "10.0.0.5" */
     const struct node_list *nodes; /* NULL on a standalone server */
+    bool has_agent_per_host;       /* see consul/nodes.h */
     struct rng rng;                /* for timeout jitter */
     struct http_ids *ids;          /* the creator of this struct frees `ids` and `cache` */
     struct http_cache *cache;
@@ -177,6 +184,7 @@ struct http_server {
     struct querylog *querylog;
     struct answer_reader *reader; /* answers DNS queries for /v1/query on this thread; may be NULL */
     struct http_app app;
+    void (*on_conflict)(struct http_server *s, const struct http_conflict *conflict); /* may be NULL */
 };
 
 /* Call after every registry change. Updates the revisions behind the indexes, the protection log and the ID index.
@@ -192,10 +200,11 @@ struct http_call {
     struct http_server *server;
     const struct http_request *request;
     const struct http_route *route;
-    struct access_client access;     /* request->client with the token that matched */
-    const char *args[HTTP_ARGS_MAX]; /* values of the :name placeholders in the route's pattern */
-    struct http_response *response;  /* owned reference for HTTP_RESPONDED and HTTP_STREAM; NULL if out of memory */
-    struct http_stream *stream;      /* body generator for HTTP_STREAM; owned by the call */
+    struct access_client access;      /* request->client with the token that matched */
+    char client[IP_ADDRESS_TEXT_MAX]; /* on a Consul route: the calling host's address, or "" for this host */
+    const char *args[HTTP_ARGS_MAX];  /* values of the :name placeholders in the route's pattern */
+    struct http_response *response;   /* owned reference for HTTP_RESPONDED and HTTP_STREAM; NULL if out of memory */
+    struct http_stream *stream;       /* body generator for HTTP_STREAM; owned by the call */
     /* For HTTP_EVENT. The caller sets its `request`, submits it with core_event, then calls http_event_release. */
     struct event event;
     char check_number[sizeof("65535")]; /* storage for event.u.report.check */

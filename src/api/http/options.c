@@ -67,6 +67,8 @@ static bool datacenter_is_equal(const struct option *row, const void *a, const v
 static const struct option_type option_datacenter = {"word", .set = datacenter_set, .is_equal = datacenter_is_equal,
                                                      .is_portable = option_always_portable, .clear = option_text_clear};
 
+static const char *const agent_per_host_words[] = {"auto", "yes", "no", NULL};
+
 static const struct option options[] = {
     {"http", "listen", &option_listen, LIST_AT(listen), .value = "127.0.0.1:8500", .is_fixed = true,
      .help = "Addresses on which the server accepts plain HTTP, as address:port, [v6]:port or unix:/path. An empty "
@@ -96,6 +98,11 @@ static const struct option options[] = {
      .help = "Datacenter name that the Consul API reports. Requests for any other datacenter fail. Use the same name "
              "on all nodes of a cluster. If it is set, and a [forward DOMAIN] section leads to another cluster, it "
              "also names this cluster's subdomain: with dc2, web.dc2.service.local returns the local instances."},
+    {"http", "agent_per_host", &option_choice, AT(agent_per_host), .value = "auto", .words = agent_per_host_words,
+     .sharing = OPTION_SHARED,
+     .help = "Whether each host that calls the Consul API is an agent of its own, with its own IDs and listings. With "
+             "no, each server is one agent, as programs that share a Consul agent expect. The value auto means yes in "
+             "a cluster. On a standalone server it means no, with a warning when two hosts contend for an ID."},
     {"http", "clients", &option_count, AT(clients), .value = "2000", .min = 1, .max = 1000000,
      .help = "Maximum number of HTTP connections, plus one eighth for new clients. At the limit, the server closes "
              "unauthenticated connections first, then those of the token that has the most."},

@@ -4,11 +4,14 @@
 
 #include "platform/config/config.h"
 
+enum agent_per_host { AGENT_PER_HOST_AUTO, AGENT_PER_HOST_YES, AGENT_PER_HOST_NO };
+
 struct config_http {
     struct config_listen listen[CONFIG_LIST_MAX], tls_listen[CONFIG_LIST_MAX];
     size_t n_listen, n_tls_listen;
     char *tls_cert, *tls_key, *tls_client_ca; /* paths of PEM files, or NULL if unset */
     char *datacenter;
+    enum agent_per_host agent_per_host;
     bool insecure;
     struct dns_name names[CONFIG_LIST_MAX]; /* host names that are accepted without a token */
     size_t n_names;

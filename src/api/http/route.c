@@ -342,6 +342,7 @@ bool http_call_begin(struct http_call *call, struct http_server *server, struct 
     if (http_origin_reject(call))
         return false;
     if (call->is_consul) {
+        consul_identify_client(call);
         if (consul_reject(call))
             return false;
     }

@@ -46,6 +46,9 @@ static void write_attribute(struct format_run *f, const struct catalog_service *
     size_t n = attribute_count(spec, id);
     if (n == 0)
         return;
+    bool is_standalone_client = id == ATTRIBUTE_CLIENT && attribute_count(spec, ATTRIBUTE_NODE) == 0;
+    if (is_standalone_client && f->options->backup == NULL) /* Only an admin could import it. */
+        return;
     bool is_always_present = a->member != 0; /* It is a numeric member of the spec, such as the weight. */
     if (is_always_present && attribute_number(spec, id) == a->fallback)
         return;

@@ -99,6 +99,7 @@ struct event {
             uint64_t session;           /* ID of the connection to bind the lease to (SESSION), or 0. */
             bool is_imported;           /* Sent by an importer; see spec_is_imported. Any lease is valid. */
             bool no_takeover;           /* ERR_MOVED if the ID has another ServiceID, or another node and endpoint. */
+            bool is_id_per_client;      /* For no_takeover, another CLIENT counts like another node. */
             /* The spec that `spec` was derived from (borrowed), or NULL. ERR_NOLEASE if it is no longer current. */
             struct instance_spec *base;
         } reg;

@@ -225,7 +225,8 @@ const char *spec_local_node(const struct instance_spec *d)
 {
     if (!d->has_extra || spec_meta(d, META_NODE) != NULL)
         return NULL;
-    bool is_from_local_consul_client = spec_meta(d, META_ID) != NULL && attribute_count(d, ATTRIBUTE_CLIENT) == 0;
+    bool is_local = attribute_count(d, ATTRIBUTE_CLIENT) == 0 || attribute_count(d, ATTRIBUTE_OWN_ADDRESS) > 0;
+    bool is_from_local_consul_client = is_local && spec_meta(d, META_ID) != NULL;
     if (!is_from_local_consul_client && !spec_is_bound(d))
         return NULL;
     return attribute_text(d, ATTRIBUTE_NODE);

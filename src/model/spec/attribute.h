@@ -68,7 +68,12 @@
         .type = ATTR_STRING, .max = SOURCE_MAX) \
     ONE(HOLDER, holder, "HOLDER name", "holder", "NAME", \
         "identifies the client that renews the lease (default: a unique name for run and --keep)", \
-        .type = ATTR_STRING, .max = HOLDER_MAX)
+        .type = ATTR_STRING, .max = HOLDER_MAX) \
+    ONE(HOST_NAME, host_name, "HOST_NAME name", "host-name", "NAME", \
+        "the instance's node in Consul's API (default: set by the agent)", \
+        .type = ATTR_STRING, .validate = node_name_check) \
+    ONE(HOST_ADDRESS, host_address, "HOST_ADDRESS address", "host-address", "ADDRESS", \
+        "the address of that node (default: the instance's)", .type = ATTR_STRING, .max = HOST_NAME_LEN_MAX)
 
 /* Attributes that only the server sets. They are stored, but no interface accepts them. */
 #define INTERNAL_ATTRIBUTES(ONE) \

@@ -29,6 +29,7 @@ enum feature {
     FEATURE_CREDENTIAL = FEATURE_LEVEL_1_2,     /* Instances and tokens record the token that has written them. */
     FEATURE_GRADES = FEATURE_LEVEL_1_2,         /* Nodes read the finding of an instance, and choose by grades. */
     FEATURE_HEARTBEAT = FEATURE_LEVEL_1_2,      /* The command HEARTBEAT, and PEER_SUSPICION. */
+    FEATURE_HOST_NAME = FEATURE_LEVEL_1_2,      /* REGISTER takes HOST_NAME and HOST_ADDRESS. */
 };
 
 #endif

@@ -73,7 +73,7 @@ static bool has_failed_over(const struct publisher *p, const struct instance_spe
 }
 
 /* Infers the cluster node of a new registration `d`, which was built from `in`, and whether only that node can judge
- * its health (BOUND). Stores them in `in`, where it may also clear the client and restore the previous author. Returns
+ * its health (BOUND). Stores them in `in`, where it may also restore the previous author. Returns
  * false, with `in` unchanged, for an instance that needs no node. */
 static bool infer_node(const struct publisher *p, const char *service, const struct instance_spec *d,
                        struct spec_input *in)
@@ -105,8 +105,8 @@ static bool infer_node(const struct publisher *p, const char *service, const str
         if (has_failed_over(p, old->spec, d, in))
             in->author = spec_author(old->spec);
     }
-    if (is_own || in->bound != NULL)
-        in->client = NULL;
+    if (is_own && in->client != NULL && in->bound == NULL) /* for spec_local_node; the client may be a container */
+        in->own_address = ATTRIBUTE_FLAG_SET;
     return true;
 }
 
@@ -163,6 +163,8 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
         return err_set(e, ERR_BLOCKED, "HOLDER needs version 1.1 on every node");
     if (!nodes_may_use(p->nodes, FEATURE_CREDENTIAL))
         in->credential = NULL;
+    if (!nodes_may_use(p->nodes, FEATURE_HOST_NAME))
+        in->host_name = in->host_address = NULL;
     bool needs_node = p->nodes != NULL && in->node == NULL;
     if (in->node != NULL && in->node[0] == '\0')
         in->node = NULL;

@@ -50,6 +50,10 @@ class Fleet(Cluster):
         with self.network[n]:
             return put(self[n], path, body)
 
+    def own_ids(self, n):
+        with self.network[n]:
+            return sorted(get(self[n], "agent/services"))
+
     def local_cli(self, n, *args, **kw):
         """Runs the client on host `n`, whose node takes root for an operator."""
         with self.network[n]:
@@ -296,9 +300,9 @@ def test_restart_leaves_no_gap(fleet):
     [before] = get(fleet[0], "health/service/web?filter=Node.Node==host2")
     fleet[2].stop()
     wait_until(lambda: nodes_of(fleet[0], "job") and owners(fleet[0], "job") != ["host2"])
-    assert [list(get(node, "agent/services")) for node in fleet[:2]] == [["web-9001"]] * 2
+    assert [fleet.own_ids(n) for n in (0, 1)] == [["web-9001"]] * 2
     fleet.restart(2)
-    assert sorted(get(fleet[2], "agent/services")) == ["job", "web-9001"]
+    assert fleet.own_ids(2) == ["job", "web-9001"]
     wait_until(lambda: fleet.local(2, "agent/check/pass/service:job") == 200)
     assert nodes_of(fleet[0], "job", "passing") == ["host2"]
     assert get(fleet[0], "health/service/web?filter=Node.Node==host2") == [before], "the instance was written"
@@ -329,26 +333,26 @@ def test_scope_of_ids(fleet):
             assert fleet.local(n, f"agent/check/pass/service:{service['ID']}") == 500
             assert fleet.local(n, f"agent/service/maintenance/{service['ID']}?enable=true") == 404
 
-    # A remote client reaches its own registration at any node. Other clients do not.
+    # A host reaches its own registration at any node. Other hosts do not.
     for n in (1, 0):
         assert put(fleet[n], "agent/service/register", {**WEB, "Check": {"TTL": "1h"}}) == 200
-        assert [nodes_of(node) for node in fleet] == [[f"host{n}"]] * 3
+        assert [nodes_of(node) for node in fleet] == [[fleet.network[3].address]] * 3
     assert put(fleet[1], "agent/check/pass/service:web-9001") == 200
-    for n in (1, 2):
-        with fleet.network[n]:
+    assert fleet.local(2, "agent/service/register", WEB) == 200
+    assert len(nodes_of(fleet[1])) == 2
+    with fleet.network[2]:
+        assert get(fleet[1], "agent/services")["web-9001"]["Address"] == ADDRESSES[2]
+        for _ in range(2):
             assert put(fleet[1], "agent/service/deregister/web-9001") == 200
-    assert nodes_of(fleet[2], query="passing") == ["host0"] and get(fleet[1], "agent/services") == {}
+    assert nodes_of(fleet[2], query="passing") == [fleet.network[3].address]
+
+    # A container registers its host's address. The instance is the container's, and still runs on that host.
+    assert put(fleet[1], "agent/service/register", {**WEB, "Address": ADDRESSES[1]}) == 200
+    fleet.wait_answer("web", ADDRESSES[1:2])
+    fleet.local_cli(0, "drain", "--host", "host1")
+    fleet.wait_answer("web", [])
     assert put(fleet[2], "agent/service/deregister/web-9001") == 200
     assert nodes_of(fleet[0]) == []
-
-    # Native IDs are unique in the cluster.
-    fleet[0].call("REGISTER", "db", ADDRESSES[0], 1, "ID", "x", "TTL", 0)
-    refused = fleet[1].cli("register", "db", ADDRESSES[1], 1, "--id=x", "--ttl=0", check=False)
-    assert "in use on node host0" in refused.stderr
-    fleet[0].stop()
-    fleet[1].wait_log("event=node_left node=host0")
-    refused = fleet[1].cli("register", "db", ADDRESSES[1], 1, "--id=x", "--ttl=0", check=False)
-    assert "in use on node host0" in refused.stderr, "the node may only be restarting"
 
 
 def test_nodes_are_listed_backed_up_and_removed(fleet):

@@ -13,7 +13,7 @@ import redis
 import hosts
 from certificates import Authority
 from cli_process import CliProcess
-from http_client import register
+from http_client import http_request, register
 from listing import instance, listed, pairs
 from ports import free_port
 from waiting import lasts, wait_until
@@ -260,6 +260,26 @@ def test_the_feature_level_rises_with_the_upgrade_of_the_last_old_node(cluster, 
     late.stop()
     a.call("FORGET", "late")
     wait_until(lambda: feature_level(a) == own_level, what="the level rises after the removal")
+
+
+def test_hosts_get_their_consul_nodes_after_the_last_node_of_1_1(cluster, programs, release_1_1, start_agent, tmp_path):
+    c = cluster(nodes=0)
+    addresses = {name: f"127.0.0.1:{free_port()}" for name in ("dns", "registry", "http")}
+    old, new = c.add("old", programs=release_1_1, **addresses), c.add("new")
+    new.wait_log("event=features_limited node=old")
+    (tmp_path / "services.d").mkdir(mode=0o755)
+    (tmp_path / "services.d/web.json").write_text(json.dumps({"service": {"name": "web", "address": STEADY}}))
+    start_agent(new)
+    assert register(new, "web", ID="web-80") == 200
+    for host in "10.0.0.2", "10.0.0.3":
+        body = json.dumps({"Name": "web", "ID": "web-80", "Port": 80})
+        assert http_request(new, "PUT", "/v1/agent/service/register", body, headers={"X-Forwarded-For": host})[0] == 200
+    wait_served([old, new], "web", STEADY, "10.0.0.1", "10.0.0.2", "10.0.0.3")
+    assert_nothing_was_rejected([old, new])
+
+    old.use_programs(programs["new"])
+    old.replace()
+    wait_until(lambda: any(row["host_name"] for row in listed(new, "web")), what="the agent names its host")
 
 
 def test_an_old_node_accepts_the_authors_of_drains_and_holds(mixed, tmp_path):

@@ -1,5 +1,4 @@
-/* GET /v1/agent/...: reports the instances that were registered at this node. Each node of a cluster acts as a
- * separate Consul agent. */
+/* GET /v1/agent/...: reports the instances of the agent that the request addresses (nodes.h). */
 #include "api/http/consul/consul.h"
 
 #include <inttypes.h>
@@ -39,11 +38,11 @@ static void write_service(const struct http_call *call, struct json *j, const ch
     json_close(j, '}');
 }
 
-/* Writes the instance under its ServiceID, if it was registered at this node and passes ?filter. */
+/* Writes the instance under its ServiceID, if it belongs to the agent and passes ?filter. */
 static void list_service(struct http_call *call, struct json *j, struct instance *i)
 {
     char id[HTTP_ID_MAX];
-    if (!http_is_on_agent(call->server, i))
+    if (!consul_is_on_agent(call, i))
         return;
     struct http_mark mark = http_filter_mark(j);
     json_name(j, http_service_id(i, id));
@@ -92,11 +91,11 @@ enum http_outcome consul_agent_service(struct http_call *call)
 
 /* ── checks ── */
 
-/* Writes each check that passes ?filter under its CheckID, if the instance was registered at this node. */
+/* Writes each check that passes ?filter under its CheckID, if the instance belongs to the agent. */
 static void list_checks(struct http_call *call, struct json *j, struct instance *i)
 {
     struct consul_check check;
-    if (!http_is_on_agent(call->server, i))
+    if (!consul_is_on_agent(call, i))
         return;
     for (uint16_t k = 0; consul_check_at(i, consul_own_status(i), k, &check); k++) {
         struct http_mark mark = http_filter_mark(j);
@@ -173,33 +172,43 @@ static enum http_outcome respond_not_found(struct http_call *call, const char *w
     return HTTP_RESPONDED;
 }
 
+/* Makes the request address the server's own agent. A load balancer calls the agent of each of its backends, and has no
+ * instance of the service itself. */
+static void address_server(struct http_call *call)
+{
+    if (call->server->has_agent_per_host)
+        call->client[0] = '\0';
+}
+
 static void list_health(struct http_call *call, struct json *j, struct instance *i)
 {
-    if (http_is_on_agent(call->server, i))
+    if (consul_is_on_agent(call, i))
         write_health_entry(j, call, i);
 }
 
-/* Returns the worst status among the instances of `s` that were registered at this node, or CHECK_NONE without any. */
-static enum check_status worst_status_on_agent(const struct http_server *server, const struct service *s)
+/* Returns the worst status among the instances of `s` that belong to the agent, or CHECK_NONE without any. */
+static enum check_status worst_status_on_agent(const struct http_call *call, const struct service *s)
 {
     enum check_status worst = CHECK_NONE;
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
         enum check_status status = consul_own_status(i);
-        if (status > worst && http_is_on_agent(server, i))
+        if (status > worst && consul_is_on_agent(call, i))
             worst = status;
     }
     return worst;
 }
 
-/* GET /v1/agent/health/service/name/NAME: lists the service's instances that were registered at this node. The HTTP
- * status reflects the worst of them, and is 404 if there are none. */
+/* GET /v1/agent/health/service/name/NAME: lists the service's instances that belong to the agent. The HTTP status
+ * reflects the worst of them, and is 404 if there are none. */
 enum http_outcome consul_agent_health_name(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .instance = list_health};
     struct service *s = registry_service(call->server->deps->registry, call->args[0]);
-    enum check_status worst = CHECK_NONE;
-    if (s != NULL)
-        worst = worst_status_on_agent(call->server, s);
+    if (s == NULL)
+        return respond_not_found(call, "ServiceName");
+    if (worst_status_on_agent(call, s) == CHECK_NONE)
+        address_server(call);
+    enum check_status worst = worst_status_on_agent(call, s);
     if (worst == CHECK_NONE)
         return respond_not_found(call, "ServiceName");
     struct json j;
@@ -212,6 +221,8 @@ enum http_outcome consul_agent_health_name(struct http_call *call)
  * health. */
 enum http_outcome consul_agent_health_id(struct http_call *call)
 {
+    if (http_ids_service(call, NULL, call->args[0]) == NULL)
+        address_server(call);
     const struct instance *i = http_ids_service(call, NULL, call->args[0]);
     if (i == NULL)
         return respond_not_found(call, "ServiceId");

@@ -126,21 +126,17 @@ static void write_node(struct http_call *call, struct json *j, const struct inst
     consul_keep_if_matching(call, j, &mark);
 }
 
-static bool is_server(const struct http_server *s, const char *node)
-{
-    return consul_names_node(node, s->node) || consul_cluster_node(s, node) != NULL;
-}
-
-/* Returns the instance whose metadata describes an external node to this client: the newest that it may read, and a
+/* Returns the instance that describes an external node or a host to this client: the newest that it may read, and a
  * guest only if there is no other. Returns NULL if the node does not exist for this client. */
 static const struct instance *find_node_description(const struct http_call *call, const char *node)
 {
-    struct http_ids *ids = call->server->ids;
+    const struct http_server *s = call->server;
+    const struct instance *founder = http_ids_node_founder(s, node);
     const struct instance *guest = NULL;
-    for (const struct instance *i = http_ids_node_instance(ids, node); i != NULL; i = http_ids_node_next(ids, i)) {
+    for (const struct instance *i = http_ids_node_instance(s, node); i != NULL; i = http_ids_node_next(s, i)) {
         if (!http_is_allowed(call, RIGHT_READ, i->service->name))
             continue;
-        if (spec_meta(i->spec, META_NODE_GUEST) == NULL)
+        if (!http_is_node_guest(i, founder))
             return i;
         if (guest == NULL)
             guest = i;
@@ -152,7 +148,7 @@ static const struct instance *find_node_description(const struct http_call *call
  * there already, or if memory runs out, which fails the output. */
 static bool mark_as_listed(struct http_call *call, struct json *j, const struct instance *newest)
 {
-    const char *node = spec_meta(newest->spec, META_NODE);
+    const char *node = consul_node_name(call->server, newest);
     if (call->state == NULL) {
         call->state = json_object();
         call->free_state = consul_free_json;
@@ -165,14 +161,14 @@ static bool mark_as_listed(struct http_call *call, struct json *j, const struct 
     return false;
 }
 
-/* Writes the instance's external node (from catalog/register), unless a server has that name. Such nodes exist only in
- * instance metadata, so each is written once, at the first of its instances in the list. */
+/* Writes the instance's node, unless a server has that name. The other nodes exist only in their instances, so each is
+ * written once, at the first of them in the list. */
 static void list_node(struct http_call *call, struct json *j, struct instance *i)
 {
-    const char *node = spec_meta(i->spec, META_NODE);
-    if (node == NULL || is_server(call->server, node))
+    const char *node = consul_node_name(call->server, i);
+    if (consul_is_server(call->server, node))
         return;
-    const struct instance *newest = http_ids_node_instance(call->server->ids, node);
+    const struct instance *newest = http_ids_node_instance(call->server, node);
     if (newest == NULL || !mark_as_listed(call, j, newest))
         return;
     const struct instance *description = find_node_description(call, node);
@@ -190,7 +186,7 @@ static void list_servers(struct http_call *call, struct json *j)
     consul_each_node(call, j, write_server);
 }
 
-/* GET /v1/catalog/nodes: lists the rollcall servers and then the external nodes. Supports blocking queries. */
+/* GET /v1/catalog/nodes: lists the rollcall servers and then the other nodes. Supports blocking queries. */
 enum http_outcome consul_catalog_nodes(struct http_call *call)
 {
     static const struct http_list_kind kind = {.bracket = '[', .first = list_servers, .instance = list_node};
@@ -230,7 +226,7 @@ static void open_node(struct http_call *call, struct json *j)
     const struct owner *member = consul_cluster_node(s, call->args[0]);
     if (member != NULL)
         consul_write_node(j, "Node", s, NULL, member->name);
-    else if (is_server(s, call->args[0]))
+    else if (consul_is_server(s, call->args[0]))
         consul_write_node(j, "Node", s, NULL, s->node);
     else
         consul_write_node(j, "Node", s, find_node_description(call, call->args[0]), s->node);
@@ -242,10 +238,10 @@ static void close_services(struct http_call *call, struct json *j)
     json_close(j, lists_services_in_array(call) ? ']' : '}');
 }
 
-/* Returns true for this server, a cluster node, or an external node with an instance that the client may read. */
+/* Returns true for this server, a cluster node, or another node with an instance that the client may read. */
 static bool node_exists(const struct http_call *call, const char *name)
 {
-    return is_server(call->server, name) || find_node_description(call, name) != NULL;
+    return consul_is_server(call->server, name) || find_node_description(call, name) != NULL;
 }
 
 /* GET /v1/catalog/node/NODE and node-services/NODE: responds with a node and its instances. An unknown node yields null

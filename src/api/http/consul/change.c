@@ -21,27 +21,42 @@ static enum http_outcome respond_with_result(struct http_call *call)
 
 /* ── agent/service ── */
 
+/* Returns true if the instance is healthy or only drained, and runs on another host than the caller's. */
+static bool works_on_other_host(const struct http_call *call, const struct instance *i)
+{
+    bool is_drained = i->state == STATE_DRAINING || i->state == STATE_MAINTENANCE;
+    bool works = is_drained || instance_state_is_healthy(i->state);
+    if (!call->server->has_agent_per_host || !works)
+        return false;
+    return !consul_is_on_agent(call, i) && !consul_has_agent_address(call, i);
+}
+
 /* Deregisters the instance whose ServiceID is in the path, and responds when it runs again with the result. As in
- * Consul, deregistering an unknown ID succeeds. */
+ * Consul, deregistering an ID that the agent lacks succeeds. */
 enum http_outcome consul_deregister(struct http_call *call)
 {
     if (call->step > 0)
         return respond_with_result(call);
-    const struct instance *i = http_ids_service(call, NULL, call->args[0]);
+    const struct instance *i = http_ids_service_or_sole(call, call->args[0]);
     if (i == NULL)
         return consul_respond_ok(call, false);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
         return consul_deny(call);
+    if (works_on_other_host(call, i)) {
+        consul_report_conflict(call, i);
+        return consul_respond_ok(call, false);
+    }
+    if (!call->server->has_agent_per_host && http_ids_knows_client(call)) /* An operator's host registers nothing. */
+        consul_report_conflict(call, i);
     prepare_event(call, EVENT_DEREGISTER, i);
     return HTTP_EVENT;
 }
 
-/* Returns HTTP_EVENT to start or end the drain of this node's host, or responds with 403. Step 0 names the host by its
+/* Returns HTTP_EVENT to start or end the drain of the agent's host, or responds with 403. Step 0 names the host by its
  * address. A cluster node repeats this by name in step 1, which covers local instances with other addresses. */
 static enum http_outcome set_node_maintenance(struct http_call *call, bool is_enabled)
 {
-    const struct http_server *s = call->server;
-    const char *host = call->step == 0 ? s->node_address : s->node;
+    const char *host = call->step == 0 ? consul_agent_address(call) : consul_agent_name(call);
     call->event = (struct event){.type = EVENT_OVERRIDE,
                                  .id = host,
                                  .u.override = {.reason = http_param(call, "reason"), .is_off = !is_enabled}};
@@ -64,14 +79,14 @@ static enum http_outcome set_service_maintenance(struct http_call *call, bool is
     return HTTP_EVENT;
 }
 
-/* Starts or ends a drain, as ?enable says: of this node for agent/maintenance, or of one instance for
+/* Starts or ends a drain, as ?enable says: of the agent's host for agent/maintenance, or of one instance for
  * agent/service/maintenance/ID. Runs again after each event, and responds after the last one or the first failure. */
 enum http_outcome consul_maintenance(struct http_call *call)
 {
     const struct http_server *s = call->server;
     bool is_for_node = strchr(call->route->pattern, ':') == NULL;
     if (call->step > 0) {
-        bool drains_by_name = is_for_node && s->nodes != NULL && host_name_is_valid(s->node);
+        bool drains_by_name = is_for_node && s->nodes != NULL && host_name_is_valid(consul_agent_name(call));
         bool has_next_step = drains_by_name && call->step == 1;
         if (!has_next_step || call->result->u.reply.code != 0)
             return respond_with_result(call);
@@ -112,7 +127,7 @@ static enum http_outcome report(struct http_call *call, enum check_status status
     if (call->step > 0)
         return finish_report(call);
     uint16_t check;
-    const struct instance *i = http_ids_check(call, NULL, call->args[0], &check);
+    const struct instance *i = http_ids_check_or_sole(call, call->args[0], &check);
     if (i == NULL)
         return fail_without_ttl(call);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))

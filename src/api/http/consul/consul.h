@@ -6,10 +6,9 @@
 #include "base/json.h"
 #include "api/http/consul/filter.h"
 #include "api/http/consul/ids.h"
+#include "api/http/consul/nodes.h"
 #include "api/http/http.h"
 #include "api/http/list.h"
-
-#define CONSUL_NODE_ID_MAX 37
 
 /* ── write.c: JSON fragments ── */
 
@@ -36,14 +35,9 @@ enum check_status consul_served_status(const struct http_call *call, const struc
 /* Returns the status that the instance's state implies. The agent's endpoints, which are about no name, show this. */
 enum check_status consul_own_status(const struct instance *i);
 
-/* Returns true if `wanted` is the node's name, in any letter case, or its ID. */
-bool consul_names_node(const char *wanted, const char *node_name);
-/* Returns the listed cluster node with this name or ID, or NULL. */
-const struct owner *consul_cluster_node(const struct http_server *s, const char *name);
 /* Calls `each` for all listed cluster nodes, or for a standalone server itself. */
 typedef void consul_node_fn(struct http_call *call, struct json *j, const struct owner *node);
 void consul_each_node(struct http_call *call, struct json *j, consul_node_fn *each);
-char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX]); /* derives a stable UUID; returns `out` */
 /* Adds a node's ID, name, addresses and datacenter to an open object. The node is that of `i` or, if `i` is NULL, the
  * server called `name`. */
 void consul_write_node_members(struct json *j, const struct http_server *s, const struct instance *i, const char *name);
@@ -54,8 +48,6 @@ void consul_write_node_meta(struct json *j, const char *key, const struct instan
 void consul_write_node(struct json *j, const char *key, const struct http_server *s, const struct instance *i,
                        const char *name);
 
-/* Returns the address of an instance's external node. The string points into the spec or `buffer`. */
-const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TEXT_MAX]);
 /* Formats the instance's first address, because Consul supports only one. Returns `out`. */
 char *consul_address(const struct instance *i, char out[ADDRESS_TEXT_MAX]);
 /* Writes an instance's tags as an array. */

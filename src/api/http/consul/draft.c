@@ -83,6 +83,8 @@ static int reject_file_members(struct consul_draft *d)
         return err_set(&d->error, ERR_BADARG, "Lease and Draining are not supported; use a TTL check or maintenance");
     if (def->first[ATTRIBUTE_NODE] != NULL || def->first[ATTRIBUTE_CLIENT] != NULL)
         return err_set(&d->error, ERR_BADARG, "The server sets Node and Client; remove them from the service");
+    if (def->first[ATTRIBUTE_HOST_NAME] != NULL || def->first[ATTRIBUTE_HOST_ADDRESS] != NULL)
+        return err_set(&d->error, ERR_BADARG, "HostName and HostAddress are not supported; use /v1/catalog/register");
     for (const struct definition_item *item = def->first[ATTRIBUTE_META]; item != NULL; item = item->next) {
         bool is_from_client = item->pos.value != NULL; /* The decoder adds reserved keys of its own. */
         if (is_from_client && http_meta_is_reserved(item->key))
@@ -117,23 +119,6 @@ int consul_draft_read(struct consul_draft *d, json_t *json, const char *name_key
     return definition_name_checks(&d->decoder, def, d->service_id);
 }
 
-/* Returns the instance that this registration replaces because it has the same ServiceID, or NULL. */
-static const struct instance *find_old(const struct consul_draft *d, const struct http_call *call)
-{
-    const struct instance *i = http_ids_service(call, d->node, d->service_id);
-    if (i == NULL)
-        return NULL;
-    if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
-        return NULL; /* Both services may use the ID, so that neither can reserve it. */
-    if (d->node != NULL || http_is_on_agent(call->server, i))
-        return i;
-    /* An instance of another cluster node counts only if it has the same address. It then moves to this node. */
-    char address[ADDRESS_TEXT_MAX];
-    if (strcmp(spec_address(i->spec, address), d->definition.address.text) == 0)
-        return i;
-    return NULL;
-}
-
 /* Returns true if the registration may take over the checks of `old`, the instance that it replaces. It may not if a
  * service file or Consul defines `old`, or if `old` is another client's instance of a different service. */
 static bool may_inherit_checks(const struct consul_draft *d, const struct http_call *call, const struct instance *old)
@@ -158,7 +143,8 @@ int consul_draft_merge(struct consul_draft *d, const struct http_call *call, con
     }
     if (def->address.text == NULL)
         def->address.text = address;
-    d->old = find_old(d, call);
+    const char *node = d->names_this_server ? call->server->node : d->node;
+    d->old = http_ids_replaced(call, node, d->service_id, def->address.text, def->port.text);
 
     const struct definition_item *requested = def->first[ATTRIBUTE_CHECK];
     def->first[ATTRIBUTE_CHECK] = NULL;
@@ -280,19 +266,22 @@ static int restrict_inherited_checks(struct consul_draft *d, const struct http_c
     return 0;
 }
 
-/* Sets the node and the remote client that the spec records as its origin. `client` is NULL for a local client. In a
- * cluster, publish_spec_new infers a NULL in->node; "" means that the instance has no node. */
-static void set_origin(const struct consul_draft *d, const struct http_server *server, const char *client,
-                       struct spec_input *in)
+/* Sets the node and the host that the spec records as its origin. In a cluster, publish_spec_new infers a NULL
+ * in->node; "" means that the instance has no node. */
+static void set_origin(const struct consul_draft *d, const struct http_call *call, struct spec_input *in)
 {
+    const struct http_server *server = call->server;
     in->is_from_agent = true;
     bool is_external = d->node != NULL;
-    bool is_of_other_agent = d->is_copy && !http_is_on_agent(server, d->old);
-    if (is_external || is_of_other_agent) {
+    bool is_of_other_server = d->is_copy && !consul_is_on_server(server, d->old);
+    if (is_external || is_of_other_server) {
         if (in->node == NULL)
             in->node = "";
     } else if (!d->is_copy) {
-        in->client = client;
+        if (call->client[0] != '\0' && !d->names_this_server)
+            in->client = call->client;
+        else if (server->has_agent_per_host) /* Otherwise it would look like one whose host is unknown. */
+            in->host_name = CONSUL_LOCAL_HOST;
     } else if (server->nodes != NULL) {
         /* Adding or removing a check can change whether the instance is bound to its host. */
         in->node = NULL;
@@ -303,28 +292,30 @@ static void set_origin(const struct consul_draft *d, const struct http_server *s
 
 /* Returns the instance ID for the draft, which may point into `buffer`, or NULL for the default ID. Sets *meta_id to
  * the value for META_ID, or to NULL if the ServiceID follows from the instance ID. */
-static const char *choose_instance_id(const struct consul_draft *d, const struct http_server *server,
-                                      bool is_remote_client, char buffer[INSTANCE_ID_MAX + 1], const char **meta_id)
+static const char *choose_instance_id(const struct consul_draft *d, const struct http_call *call,
+                                      char buffer[INSTANCE_ID_MAX + 1], const char **meta_id)
 {
+    const struct http_server *server = call->server;
     if (d->is_copy) {
         *meta_id = spec_meta(d->old->spec, META_ID);
         return d->old->spec->id;
     }
     if (d->has_id_conflict) {
-        /* A remote client's instance can move, so the node alone does not identify it. */
-        const char *address = is_remote_client ? d->definition.address.text : "";
+        /* An instance keeps its ID when another host takes it over, so the host alone does not identify it. */
         char unique[2 * HTTP_ID_MAX];
-        snprintf(unique, sizeof(unique), "%s:%s%s", d->service_id, server->node, address);
+        snprintf(unique, sizeof(unique), "%s:%s:%s:%s", d->service_id, consul_client_host(call),
+                 d->definition.address.text, d->definition.port.text);
         *meta_id = d->service_id;
         return instance_id_derive(unique, buffer);
     }
     const char *id = http_instance_id(d->service, d->service_id, d->node, buffer, meta_id);
+    /* Removing a node must distinguish its Consul registrations from native ones, and hosts may share any ID. */
+    if (server->nodes != NULL || server->has_agent_per_host)
+        *meta_id = d->service_id;
     bool is_derived = id != NULL && *meta_id != NULL;
     bool is_update = d->old != NULL && d->old->service == registry_service(server->deps->registry, d->service);
     if (is_derived && is_update) /* The instance may have received another ID after a conflict. */
         id = d->old->spec->id;
-    if (server->nodes != NULL) /* Removing a node must distinguish its Consul registrations from native ones. */
-        *meta_id = d->service_id;
     return id;
 }
 
@@ -349,10 +340,9 @@ static int add_consul_meta(struct consul_draft *d, const char *meta_id)
 int consul_draft_build(struct consul_draft *d, const struct http_call *call, struct instance_spec **out)
 {
     const struct http_server *server = call->server;
-    char id_buffer[INSTANCE_ID_MAX + 1], author_buffer[AUTHOR_SIZE], client_buffer[IP_ADDRESS_TEXT_MAX];
-    const char *client = http_remote_client(call, client_buffer);
+    char id_buffer[INSTANCE_ID_MAX + 1], author_buffer[AUTHOR_SIZE];
     const char *meta_id;
-    const char *id = choose_instance_id(d, server, client != NULL, id_buffer, &meta_id);
+    const char *id = choose_instance_id(d, call, id_buffer, &meta_id);
     int rc = add_consul_meta(d, meta_id);
     if (rc != 0)
         return rc;
@@ -369,7 +359,7 @@ int consul_draft_build(struct consul_draft *d, const struct http_call *call, str
     in.author = access_author(&call->access, in.author, author_buffer);
     if (!d->is_copy) /* A client that only adds or removes a check does not vouch for the address. */
         in.credential = access_credential(&call->access);
-    set_origin(d, server, client, &in);
+    set_origin(d, call, &in);
     in.lease_ms = d->is_copy ? d->old->spec->lease_ms : 0;
     return publish_spec_new(server->deps->publisher, d->service, &in, out, &d->error);
 }

@@ -8,6 +8,7 @@
 #define API_HTTP_CONSUL_DRAFT_H
 
 #include "api/http/consul/ids.h"
+#include "api/http/consul/nodes.h"
 #include "api/http/http.h"
 #include "control/servicefile/definition.h"
 
@@ -16,6 +17,7 @@ struct consul_draft {
     struct definition definition;
     struct err error;                        /* the message of the function that failed */
     const char *service, *service_id, *node; /* from the client; `node` is an external node or NULL */
+    bool names_this_server;                  /* a catalog request puts the instance on this server's node */
     bool has_id_conflict;                    /* another instance uses the derived instance ID */
     const struct instance *old;              /* the current holder of the ServiceID, or NULL */
     bool is_copy;                            /* consul_draft_copy filled the draft */
@@ -63,6 +65,8 @@ enum consul_write_kind { CONSUL_AGENT, CONSUL_NO_BODY, CONSUL_CATALOG };
  * `prepare` is called again after a conflict. If it sets no service, the request succeeds without a change. */
 enum http_outcome consul_run_registration(struct http_call *call, enum consul_write_kind kind,
                                           consul_prepare_fn *prepare);
+/* Reports that the request is about to remove or replace `i`, unless that has failed or is the calling host's own. */
+void consul_report_conflict(const struct http_call *call, const struct instance *i);
 enum http_outcome consul_fail_draft(struct http_call *call, const struct consul_draft *d); /* responds with d->error */
 /* Responds with a failed event's message: 400 for an invalid request or a limit, 404 for an unknown instance, and
  * otherwise 500. */

@@ -78,6 +78,7 @@ static int read_request(struct http_call *call, json_t *body, struct consul_draf
         return err_set(&d->error, ERR_BADARG, "Must provide node: a name of up to %d bytes", CONSUL_ID_MAX);
     bool is_this_server = strcmp(out->node.text, call->server->node) == 0;
     d->node = is_this_server ? NULL : out->node.text;
+    d->names_this_server = is_this_server;
     bool updates_node = out->skips_node.text == NULL;
     if (is_this_server && updates_node && has_custom_node_meta(body))
         return err_set(&d->error, ERR_BADARG, "NodeMeta is not supported for a rollcall server; use another Node");
@@ -125,8 +126,8 @@ static int read_node_meta(struct consul_draft *d, json_t *meta)
  * address becomes that of a new instance, so another token must not be able to supply it. */
 static const struct instance *find_trusted_sibling(const struct http_call *call, const char *node)
 {
-    struct http_ids *ids = call->server->ids;
-    for (const struct instance *i = http_ids_node_instance(ids, node); i != NULL; i = http_ids_node_next(ids, i))
+    const struct http_server *s = call->server;
+    for (const struct instance *i = http_ids_node_instance(s, node); i != NULL; i = http_ids_node_next(s, i))
         if (i->spec->is_by_admin || access_is_author(&call->access, i->spec))
             return i;
     return NULL;
@@ -135,14 +136,13 @@ static const struct instance *find_trusted_sibling(const struct http_call *call,
 /* Returns true if the node has an instance that is not a guest, and whose service the client may not write. */
 static bool is_foreign_node(const struct http_call *call, const char *node)
 {
-    struct http_ids *ids = call->server->ids;
+    const struct http_server *s = call->server;
     if (http_is_allowed(call, RIGHT_WRITE, NULL))
         return false;
-    for (const struct instance *i = http_ids_node_instance(ids, node); i != NULL; i = http_ids_node_next(ids, i)) {
-        bool is_guest = spec_meta(i->spec, META_NODE_GUEST) != NULL;
-        if (!is_guest && !http_is_allowed(call, RIGHT_WRITE, i->service->name))
+    const struct instance *founder = http_ids_node_founder(s, node);
+    for (const struct instance *i = http_ids_node_instance(s, node); i != NULL; i = http_ids_node_next(s, i))
+        if (!http_is_node_guest(i, founder) && !http_is_allowed(call, RIGHT_WRITE, i->service->name))
             return true;
-    }
     return false;
 }
 
@@ -320,13 +320,14 @@ static int prepare_node_update(struct http_call *call, json_t *body, struct cons
     if (f.skips_node.text != NULL || f.address.text == NULL)
         return 0;
 
-    struct http_ids *ids = call->server->ids;
+    const struct http_server *s = call->server;
     json_t *meta = consul_member(body, "nodemeta");
     const struct instance *stale = NULL;
     size_t n_instances = 0;
-    for (struct instance *i = http_ids_node_instance(ids, f.node.text); i != NULL; i = http_ids_node_next(ids, i)) {
+    for (struct instance *i = http_ids_node_instance(s, f.node.text); i != NULL; i = http_ids_node_next(s, i)) {
         n_instances++;
-        if (!node_meta_equals(i->spec, meta) && http_is_allowed(call, RIGHT_WRITE, i->service->name))
+        bool is_outdated = consul_is_external(i) && !node_meta_equals(i->spec, meta);
+        if (is_outdated && http_is_allowed(call, RIGHT_WRITE, i->service->name))
             stale = i;
     }
     if (stale == NULL || call->n_writes > n_instances)
@@ -378,8 +379,8 @@ static int prepare_check_removal(struct http_call *call, json_t *body, struct co
 static const struct instance *find_instance_of_node(const struct http_call *call, const char *node)
 {
     const struct http_server *s = call->server;
-    const struct instance *newest = http_ids_node_instance(s->ids, node);
-    for (const struct instance *i = newest; i != NULL; i = http_ids_node_next(s->ids, i))
+    const struct instance *newest = http_ids_node_instance(s, node);
+    for (const struct instance *i = newest; i != NULL; i = http_ids_node_next(s, i))
         if (http_is_allowed(call, RIGHT_WRITE, i->service->name))
             return i;
     if (newest != NULL && call->step == 0)

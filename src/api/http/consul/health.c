@@ -26,8 +26,7 @@ static void write_entry(struct http_call *call, struct json *j, struct instance 
     consul_write_node(j, "Node", call->server, i, NULL);
     consul_write_service(j, "Service", call->server, i);
     json_open(j, "Checks", '[');
-    bool has_agent = spec_meta(i->spec, META_NODE) == NULL;
-    if (has_agent) {
+    if (!consul_is_external(i)) {
         bool is_owner_down = i->owner != NULL && !i->owner->is_live;
         consul_write_node_check(j, consul_node_name(call->server, i), is_owner_down && i->state == STATE_CRITICAL);
     }
@@ -114,10 +113,13 @@ static void nodes_in_state(struct http_call *call, struct json *j)
 static void check_of_node(struct http_call *call, struct json *j)
 {
     const struct owner *node = consul_cluster_node(call->server, call->args[0]);
+    const struct instance *i = http_ids_node_instance(call->server, call->args[0]);
     if (node != NULL)
         write_node_check(call, j, node->name, node->is_down);
     else if (consul_names_node(call->args[0], call->server->node))
         write_node_check(call, j, call->server->node, false);
+    else if (i != NULL && !consul_is_external(i) && http_is_allowed(call, RIGHT_READ, i->service->name))
+        write_node_check(call, j, consul_node_name(call->server, i), false);
 }
 
 /* Writes the instance's checks that have the status in the path, unless ?node-meta excludes its node. */

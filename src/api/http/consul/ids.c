@@ -14,16 +14,18 @@
 #include <string.h>
 #include <strings.h>
 
+#include "api/http/consul/nodes.h"
 #include "base/hash.h"
 #include "base/list.h"
 #include "base/map.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "base/text/number.h"
 
 enum entry_kind {
     ENTRY_SERVICE, /* the text is a ServiceID */
     ENTRY_CHECK,   /* a CheckID other than the default */
-    ENTRY_NODE,    /* the name of an external node */
+    ENTRY_NODE,    /* the name of an external node or of a host; see recorded_node */
     ENTRY_AGENT,   /* the name of the cluster node on whose host the instance runs */
 };
 
@@ -61,8 +63,6 @@ static bool kind_of(const struct meta *m, uint8_t *kind)
 {
     if (strcmp(m->key, META_ID) == 0)
         *kind = ENTRY_SERVICE;
-    else if (strcmp(m->key, META_NODE) == 0)
-        *kind = ENTRY_NODE;
     else if (ascii_has_prefix(m->key, META_CHECK))
         *kind = ENTRY_CHECK;
     else
@@ -167,7 +167,18 @@ static void add_entry(struct http_ids *ids, struct instance *i, uint8_t kind, co
     insert(ids, e);
 }
 
-/* Adds entries for the ServiceID, the CheckIDs and the external node in the instance's metadata, and for the cluster
+/* Returns the text that may be the name of the instance's node, or NULL. consul_node_name decides whether it is. */
+static const char *recorded_node(const struct instance_spec *spec)
+{
+    const char *name = spec_meta(spec, META_NODE);
+    if (name == NULL)
+        name = attribute_text(spec, ATTRIBUTE_HOST_NAME);
+    if (name == NULL)
+        name = attribute_text(spec, ATTRIBUTE_CLIENT);
+    return name;
+}
+
+/* Adds entries for the ServiceID and the CheckIDs in the instance's metadata, for its Consul node, and for the cluster
  * node on whose host it runs. */
 static void index_instance(struct http_ids *ids, struct instance *i)
 {
@@ -180,7 +191,10 @@ static void index_instance(struct http_ids *ids, struct instance *i)
         if (kind_of(m, &kind))
             add_entry(ids, i, kind, m->value);
     }
-    const char *node = spec_local_node(spec);
+    const char *node = recorded_node(spec);
+    if (node != NULL)
+        add_entry(ids, i, ENTRY_NODE, node);
+    node = spec_local_node(spec);
     if (node != NULL)
         add_entry(ids, i, ENTRY_AGENT, node);
 }
@@ -286,61 +300,15 @@ static bool http_has_check(const struct instance *i, const char *check_id, uint1
     return false;
 }
 
-const char *consul_node_name(const struct http_server *s, const struct instance *i)
-{
-    if (i == NULL)
-        return s->node;
-    const char *external = spec_meta(i->spec, META_NODE);
-    if (external != NULL)
-        return external;
-    if (s->nodes != NULL) {
-        const char *registered_at = attribute_text(i->spec, ATTRIBUTE_NODE);
-        if (registered_at != NULL)
-            return registered_at;
-    }
-    if (i->owner != NULL)
-        return i->owner->name;
-    return s->node;
-}
-
-bool http_is_on_agent(const struct http_server *s, const struct instance *i)
-{
-    return spec_meta(i->spec, META_NODE) == NULL && strcmp(consul_node_name(s, i), s->node) == 0;
-}
-
-/* Copies the first address of an X-Forwarded-For header. Returns false if the header does not start with one. */
-static bool parse_forwarded_for(const char *header, char out[IP_ADDRESS_TEXT_MAX])
-{
-    if (header[0] == '[')
-        header++;
-    if (sscanf(header, "%45[0-9a-fA-F.:]", out) != 1)
-        return false;
-    char *dot = strchr(out, '.');
-    if (dot != NULL) /* Some load balancers append the port to an IPv4 address. */
-        dot[strcspn(dot, ":")] = '\0';
-    return true;
-}
-
-const char *http_remote_client(const struct http_call *call, char out[IP_ADDRESS_TEXT_MAX])
-{
-    const struct http_request *request = call->request;
-    if (call->server->nodes == NULL)
-        return NULL;
-    if (request->forwarded_for != NULL) {
-        if (parse_forwarded_for(request->forwarded_for, out))
-            return out;
-    }
-    if (request->peer == NULL)
-        return NULL;
-    return strcpy(out, request->peer);
-}
-
 /* How well an instance matches a request, best first. */
 enum id_rank {
-    RANK_OWN_HERE,       /* this remote client registered it at this node */
-    RANK_OWN_OTHER_NODE, /* this remote client registered it at another node */
-    RANK_HERE,           /* it is on this node, or on the node that the search names */
+    RANK_OWN_HERE,       /* the calling host registered it at this node */
+    RANK_OWN_OTHER_NODE, /* the calling host registered it at another node */
+    RANK_SAME_ENDPOINT,  /* another host registered it, with the address and port that are being registered */
+    RANK_AT_CALLER,      /* another host registered it, with the address of the calling host */
+    RANK_HERE,           /* it is on this server, or on the node that the search names */
     RANK_NO_NODE,        /* it records no node, as after restoring a standalone server's backup into a cluster */
+    RANK_SOLE,           /* the client may write it, whichever host has registered it */
     RANK_READ_ONLY,      /* any of the above, but the client may not write its service */
     RANK_FORBIDDEN,      /* likewise, and the client may not read it either */
     RANK_NONE,           /* it does not match */
@@ -349,19 +317,61 @@ enum id_rank {
 struct id_search {
     const struct http_call *call;
     const char *node, *check_id;      /* each may be NULL */
+    const char *address, *port;       /* of a registration, or NULL */
+    bool accepts_sole;                /* RANK_SOLE applies */
     struct instance *best[RANK_NONE]; /* the best candidate of each rank, or NULL */
-    bool is_ambiguous[RANK_NONE];     /* several instances of a service have this rank, so none of them can be chosen */
+    bool is_ambiguous[RANK_NONE];     /* several instances have this rank, so none of them can be chosen */
 };
 
-/* Returns true if the request comes from the remote client that registered the instance. */
-static bool is_from_registrant(const struct http_call *call, const struct instance *i)
+/* Returns true if the instance has the address that the search is to register. */
+static bool has_searched_address(const struct id_search *s, const struct instance *i)
 {
-    const char *registrant = attribute_text(i->spec, ATTRIBUTE_CLIENT);
-    if (registrant == NULL)
+    char address[ADDRESS_TEXT_MAX];
+    return s->address != NULL && strcasecmp(spec_address(i->spec, address), s->address) == 0;
+}
+
+/* Ranks an instance for a server that is one agent. A remote client also finds its own at the other cluster nodes. */
+static enum id_rank rank_by_server(const struct id_search *s, const struct instance *i)
+{
+    const struct http_server *server = s->call->server;
+    bool is_own = server->nodes != NULL && cstr_equal(attribute_text(i->spec, ATTRIBUTE_CLIENT), s->call->client);
+    if (consul_is_on_server(server, i))
+        return is_own ? RANK_OWN_HERE : RANK_HERE;
+    if (s->address != NULL && !has_searched_address(s, i)) /* The client may register several hosts, one per node. */
+        return RANK_NONE;
+    if (attribute_count(i->spec, ATTRIBUTE_NODE) > 0)
+        return is_own ? RANK_OWN_OTHER_NODE : RANK_NONE;
+    /* A plain native instance never records its node. It belongs to the agent of its owner. */
+    bool is_plain = i->spec->n_checks == 0 && spec_meta(i->spec, META_ID) == NULL;
+    return is_plain ? RANK_NONE : RANK_NO_NODE;
+}
+
+/* Returns true if the caller may have registered the instance from another address. The host of a cluster node is known
+ * by its name, so it is never taken for that of another node. */
+static bool may_be_same_host(const struct http_call *call, const struct instance *i)
+{
+    const struct http_server *server = call->server;
+    if (consul_is_external(i))
         return false;
-    char buffer[IP_ADDRESS_TEXT_MAX];
-    const char *client = http_remote_client(call, buffer);
-    return client != NULL && strcmp(client, registrant) == 0;
+    if (attribute_count(i->spec, ATTRIBUTE_NODE) == 0 || !consul_is_server(server, consul_client_host(call)))
+        return true;
+    return !consul_is_server(server, consul_registrant_host(server, i));
+}
+
+/* Ranks an instance if each host is an agent. */
+static enum id_rank rank_by_host(const struct id_search *s, const struct instance *i)
+{
+    if (consul_is_on_agent(s->call, i))
+        return consul_is_on_server(s->call->server, i) ? RANK_OWN_HERE : RANK_OWN_OTHER_NODE;
+    bool has_same_endpoint = has_searched_address(s, i) && i->spec->port == number_at_start(s->port);
+    if (has_same_endpoint && !host_is_loopback(s->address) && may_be_same_host(s->call, i))
+        return RANK_SAME_ENDPOINT;
+    if (consul_has_agent_address(s->call, i))
+        return RANK_AT_CALLER;
+    /* Any host may have registered an instance that records none. It stays within reach, but is not replaced. */
+    if (recorded_node(i->spec) == NULL && s->address == NULL)
+        return rank_by_server(s, i);
+    return RANK_NONE;
 }
 
 /* Ranks an instance by where it was registered, without regard to the client's rights. */
@@ -372,15 +382,9 @@ static enum id_rank rank_of(const struct id_search *s, const struct instance *i)
         bool is_on_node = strcmp(consul_node_name(server, i), s->node) == 0;
         return is_on_node ? RANK_HERE : RANK_NONE;
     }
-    bool is_own = is_from_registrant(s->call, i);
-    if (http_is_on_agent(server, i))
-        return is_own ? RANK_OWN_HERE : RANK_HERE;
-    bool has_node = attribute_count(i->spec, ATTRIBUTE_NODE) > 0 || spec_meta(i->spec, META_NODE) != NULL;
-    if (has_node)
-        return is_own ? RANK_OWN_OTHER_NODE : RANK_NONE;
-    /* A plain native instance never records its node. It belongs to the agent of its owner. */
-    bool is_plain = i->spec->n_checks == 0 && spec_meta(i->spec, META_ID) == NULL;
-    return is_plain ? RANK_NONE : RANK_NO_NODE;
+    if (consul_is_external(i))
+        return RANK_NONE;
+    return server->has_agent_per_host ? rank_by_host(s, i) : rank_by_server(s, i);
 }
 
 /* Returns true if `i` wins over `rival`, an instance of another service with the same ID. The client's own instance
@@ -400,12 +404,20 @@ static void consider_candidate(struct id_search *s, struct instance *i)
 {
     const struct http_call *call = s->call;
     enum id_rank rank = rank_of(s, i);
-    if (rank == RANK_NONE)
+    bool may_be_sole = s->accepts_sole && !s->is_ambiguous[RANK_SOLE] && may_be_same_host(call, i);
+    if (rank == RANK_NONE && !may_be_sole)
         return;
     uint16_t ignored;
     if (s->check_id != NULL && !http_has_check(i, s->check_id, &ignored))
         return;
-    if (!http_is_allowed(call, RIGHT_WRITE, i->service->name)) {
+    bool may_write = http_is_allowed(call, RIGHT_WRITE, i->service->name);
+    if (may_be_sole && may_write) {
+        s->is_ambiguous[RANK_SOLE] = s->best[RANK_SOLE] != NULL && s->best[RANK_SOLE] != i;
+        s->best[RANK_SOLE] = i;
+    }
+    if (rank == RANK_NONE)
+        return;
+    if (!may_write) {
         bool may_read = http_is_allowed(call, RIGHT_READ, i->service->name);
         rank = may_read ? RANK_READ_ONLY : RANK_FORBIDDEN;
     }
@@ -417,8 +429,8 @@ static void consider_candidate(struct id_search *s, struct instance *i)
         if (call->server->tokens != NULL && takes_precedence(&call->access, i, rival))
             s->best[rank] = i;
     } else if (rival != i) {
-        /* A ServiceID is unique only per node, and these two ranks span several nodes. */
-        s->is_ambiguous[rank] = rank == RANK_OWN_OTHER_NODE || rank == RANK_NO_NODE;
+        /* A ServiceID is unique only per agent, and these ranks can span several. */
+        s->is_ambiguous[rank] = rank == RANK_OWN_OTHER_NODE || rank == RANK_AT_CALLER || rank == RANK_NO_NODE;
     }
 }
 
@@ -435,13 +447,27 @@ static void consider_all(struct id_search *s, uint8_t kind, const char *text)
         consider_candidate(s, implicit);
 }
 
+/* Returns true if `i` is the client's own, and `rival` is another token's instance of another service. That token can
+ * claim any host, and so any rank. */
+static bool is_captured_by(const struct http_call *call, const struct instance *i, const struct instance *rival)
+{
+    if (call->server->tokens == NULL || i->service == rival->service)
+        return false;
+    return access_is_author(&call->access, i->spec) && !access_is_author(&call->access, rival->spec);
+}
+
 /* Returns the candidate of the best rank that is not ambiguous, or NULL. */
 static struct instance *best_candidate(const struct id_search *s)
 {
-    for (enum id_rank rank = 0; rank < RANK_NONE; rank++)
-        if (s->best[rank] != NULL && !s->is_ambiguous[rank])
-            return s->best[rank];
-    return NULL;
+    struct instance *best = NULL;
+    for (enum id_rank rank = 0; rank < RANK_NONE; rank++) {
+        struct instance *i = s->best[rank];
+        if (i == NULL || s->is_ambiguous[rank])
+            continue;
+        if (best == NULL || (rank < RANK_READ_ONLY && is_captured_by(s->call, i, best)))
+            best = i;
+    }
+    return best;
 }
 
 struct instance *http_ids_service(const struct http_call *call, const char *node, const char *service_id)
@@ -451,26 +477,62 @@ struct instance *http_ids_service(const struct http_call *call, const char *node
     return best_candidate(&s);
 }
 
-/* Default CheckIDs are not indexed, because they contain the ServiceID. */
-struct instance *http_ids_check(const struct http_call *call, const char *node, const char *check_id, uint16_t *check)
+struct instance *http_ids_service_or_sole(const struct http_call *call, const char *service_id)
 {
-    struct id_search s = {.call = call, .node = node, .check_id = check_id};
-    consider_all(&s, ENTRY_CHECK, check_id);
+    struct id_search s = {.call = call, .accepts_sole = call->server->has_agent_per_host};
+    consider_all(&s, ENTRY_SERVICE, service_id);
+    return best_candidate(&s);
+}
+
+struct instance *http_ids_replaced(const struct http_call *call, const char *node, const char *service_id,
+                                   const char *address, const char *port)
+{
+    struct id_search s = {.call = call, .node = node, .address = address, .port = port};
+    consider_all(&s, ENTRY_SERVICE, service_id);
+    struct instance *i = best_candidate(&s);
+    if (i == NULL || !http_is_allowed(call, RIGHT_WRITE, i->service->name))
+        return NULL; /* Both services may use the ID, so that neither can reserve it. */
+    return i;
+}
+
+/* Default CheckIDs are not indexed, because they contain the ServiceID. */
+static struct instance *find_check(struct id_search *s, uint16_t *check)
+{
+    consider_all(s, ENTRY_CHECK, s->check_id);
     char service_id[HTTP_ID_MAX];
-    if (ascii_has_prefix(check_id, "service:") && strlen(check_id) < sizeof(service_id)) {
-        strcpy(service_id, check_id + strlen("service:"));
-        consider_all(&s, ENTRY_SERVICE, service_id);
+    if (ascii_has_prefix(s->check_id, "service:") && strlen(s->check_id) < sizeof(service_id)) {
+        strcpy(service_id, s->check_id + strlen("service:"));
+        consider_all(s, ENTRY_SERVICE, service_id);
         /* The part after the last colon may be the number of the check, not a part of the ServiceID. */
         char *last_colon = strrchr(service_id, ':');
         if (last_colon != NULL) {
             *last_colon = '\0';
-            consider_all(&s, ENTRY_SERVICE, service_id);
+            consider_all(s, ENTRY_SERVICE, service_id);
         }
     }
-    struct instance *best = best_candidate(&s);
-    if (!http_has_check(best, check_id, check))
+    struct instance *best = best_candidate(s);
+    if (!http_has_check(best, s->check_id, check))
         return NULL;
     return best;
+}
+
+struct instance *http_ids_check(const struct http_call *call, const char *node, const char *check_id, uint16_t *check)
+{
+    struct id_search s = {.call = call, .node = node, .check_id = check_id};
+    return find_check(&s, check);
+}
+
+struct instance *http_ids_check_or_sole(const struct http_call *call, const char *check_id, uint16_t *check)
+{
+    struct id_search s = {.call = call, .check_id = check_id, .accepts_sole = call->server->has_agent_per_host};
+    return find_check(&s, check);
+}
+
+/* ── nodes ── */
+
+bool http_ids_knows_client(const struct http_call *call)
+{
+    return rebuild_and_find(call->server->ids, ENTRY_NODE, call->client) != NULL;
 }
 
 struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)
@@ -479,18 +541,51 @@ struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)
     return e != NULL ? e->instance : NULL;
 }
 
-struct instance *http_ids_node_instance(struct http_ids *ids, const char *node)
+/* Returns the instance of the first entry from `e` on whose text is the name of its node, or NULL. */
+static struct instance *first_on_node(const struct http_server *s, const struct consul_id_entry *e)
 {
-    struct consul_id_entry *e = rebuild_and_find(ids, ENTRY_NODE, node);
-    return e != NULL ? e->instance : NULL;
+    for (; e != NULL; e = next_entry(e)) {
+        if (consul_is_external(e->instance))
+            return e->instance;
+        if (!consul_is_server(s, e->text) && strcmp(consul_node_name(s, e->instance), e->text) == 0)
+            return e->instance;
+    }
+    return NULL;
 }
 
-struct instance *http_ids_node_next(const struct http_ids *ids, const struct instance *i)
+struct instance *http_ids_node_instance(const struct http_server *s, const char *node)
 {
-    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &ids->by_instance, by_instance, hash_of_instance(ids, i))
-        if (e->instance == i && e->kind == ENTRY_NODE && next_entry(e) != NULL)
-            return next_entry(e)->instance;
+    return first_on_node(s, rebuild_and_find(s->ids, ENTRY_NODE, node));
+}
+
+struct instance *http_ids_node_next(const struct http_server *s, const struct instance *i)
+{
+    MAP_FOR_EACH_HASH (struct consul_id_entry, e, &s->ids->by_instance, by_instance, hash_of_instance(s->ids, i))
+        if (e->instance == i && e->kind == ENTRY_NODE)
+            return first_on_node(s, next_entry(e));
     return NULL;
+}
+
+const struct instance *http_ids_node_founder(const struct http_server *s, const char *node)
+{
+    const struct instance *founder = NULL;
+    for (const struct instance *i = http_ids_node_instance(s, node); i != NULL; i = http_ids_node_next(s, i)) {
+        if (spec_meta(i->spec, META_NODE_GUEST) != NULL)
+            continue;
+        if (consul_is_external(i)) /* It would have been marked if another token had been there first. */
+            return i;
+        if (founder == NULL || i->order < founder->order)
+            founder = i;
+    }
+    return founder;
+}
+
+/* catalog/register marks its guests. Other registrations do not look at the node, so their author decides. */
+bool http_is_node_guest(const struct instance *i, const struct instance *founder)
+{
+    if (spec_meta(i->spec, META_NODE_GUEST) != NULL)
+        return true;
+    return !consul_is_external(i) && !i->spec->is_by_admin && !spec_same_author(i->spec, founder->spec);
 }
 
 /* ── ID formatting ── */

@@ -27,28 +27,32 @@ void http_ids_free(struct http_ids *ids); /* accepts NULL */
 /* Call for every applied registry change. Updates the entries of an instance that has a new spec or was removed. */
 void http_ids_change(struct http_ids *ids, const struct effect *change);
 
-/* Returns the instance's Consul node: its external node (from catalog/register), else the node at which it was
- * registered, else its owner. A NULL instance selects this server. */
-const char *consul_node_name(const struct http_server *s, const struct instance *i);
-/* Returns true if the instance's Consul node is this server, and not another cluster node or an external node. */
-bool http_is_on_agent(const struct http_server *s, const struct instance *i);
-/* Copies the client's IP address to `out`, preferring the one in X-Forwarded-For, and returns `out`. Returns NULL on a
- * standalone server, and for a client on this machine without a usable X-Forwarded-For. */
-const char *http_remote_client(const struct http_call *call, char out[IP_ADDRESS_TEXT_MAX]);
-/* Returns the instance with this ServiceID on `node`, or NULL. A NULL node means this agent, and a remote client's own
- * registrations at other nodes. Services that the client may write take precedence, but the caller must still check its
- * rights. */
+/* Returns the instance with this ServiceID on `node`, or NULL. A NULL node means the agent that the request addresses.
+ * Services that the client may write take precedence, but the caller must still check its rights. */
 struct instance *http_ids_service(const struct http_call *call, const char *node, const char *service_id);
-/* Returns the instance on `node` that has this CheckID and sets *check to the check's index, or returns NULL. A NULL
- * node means this agent, and a remote client's own registrations at other nodes. The caller must check the client's
- * rights. */
+/* Like http_ids_service, for a CheckID. Sets *check to the check's index. */
 struct instance *http_ids_check(const struct http_call *call, const char *node, const char *check_id, uint16_t *check);
+/* Like those two with a NULL node, for a client whose address may have changed. If its agent lacks the ID, they return
+ * another host's instance, provided that it is the only one with the ID that the client may write. */
+struct instance *http_ids_service_or_sole(const struct http_call *call, const char *service_id);
+struct instance *http_ids_check_or_sole(const struct http_call *call, const char *check_id, uint16_t *check);
+/* Returns the instance that a registration with this ServiceID, address and port replaces, or NULL. `node` is as for
+ * http_ids_service. */
+struct instance *http_ids_replaced(const struct http_call *call, const char *node, const char *service_id,
+                                   const char *address, const char *port);
+/* Returns true if the calling host is known to have registered an instance. */
+bool http_ids_knows_client(const struct http_call *call);
 /* Returns an instance that is bound to a cluster node or that a local Consul client registered there, or NULL. */
 struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node);
-/* Returns the newest instance of an external node (META_NODE), or NULL. As in Consul, its name ignores case. */
-struct instance *http_ids_node_instance(struct http_ids *ids, const char *node);
-/* Returns the next older instance of the same external node, or NULL. */
-struct instance *http_ids_node_next(const struct http_ids *ids, const struct instance *i);
+/* Returns the newest instance of an external node, or of a host that is not a server, or NULL. As in Consul, the name
+ * ignores case. */
+struct instance *http_ids_node_instance(const struct http_server *s, const char *node);
+/* Returns the next older instance of the same node, or NULL. */
+struct instance *http_ids_node_next(const struct http_server *s, const struct instance *i);
+/* Returns the instance whose author owns the node's name, or NULL if there are only guests from catalog/register. */
+const struct instance *http_ids_node_founder(const struct http_server *s, const char *node);
+/* Returns true if the instance neither describes its node nor keeps others from using it. */
+bool http_is_node_guest(const struct instance *i, const struct instance *founder);
 
 /* Counts the instance's own checks or those inherited from its service, even if another node runs them. */
 uint16_t http_n_checks(const struct instance *i);

@@ -123,8 +123,7 @@ static bool has_node_meta(const struct instance *i, const char *pair)
     const char *wanted = "";
     if (pair[key_len] == ':')
         wanted = pair + key_len + 1;
-    bool is_server = i == NULL || spec_meta(i->spec, META_NODE) == NULL;
-    if (is_server) /* A server has only this pair. */
+    if (!consul_is_external(i)) /* A server or a host has only this pair. */
         return strcmp(key, META_NODE_META "consul-network-segment") == 0 && wanted[0] == '\0';
     const char *value = spec_meta(i->spec, key);
     return value != NULL && strcmp(value, wanted) == 0;

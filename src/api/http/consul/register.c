@@ -98,6 +98,21 @@ enum http_outcome consul_fail_draft(struct http_call *call, const struct consul_
     return http_fail(call, status, "%s", d->error.text);
 }
 
+void consul_report_conflict(const struct http_call *call, const struct instance *i)
+{
+    struct http_server *s = call->server;
+    const char *holder = consul_registrant_host(s, i);
+    bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_LOST;
+    if (s->on_conflict == NULL || has_failed || strcmp(holder, consul_client_host(call)) == 0)
+        return;
+    char id[HTTP_ID_MAX];
+    const struct http_conflict conflict = {.service = i->service->name,
+                                           .id = http_service_id(i, id),
+                                           .holder = holder,
+                                           .caller = consul_client_host(call)};
+    s->on_conflict(s, &conflict);
+}
+
 /* Builds the draft and returns HTTP_EVENT to register it, or responds with an error. Notes the previous holder of the
  * ServiceID in call->state for next_step to remove, unless the registration updates it or a service file defines it. */
 static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
@@ -116,6 +131,9 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
     d->has_id_conflict = r->has_id_conflict;
     if (consul_draft_build(d, call, &spec) != 0)
         return consul_fail_draft(call, d);
+    bool displaces = d->old != NULL && d->node == NULL && !spec_same_endpoint(d->old->spec, spec);
+    if (displaces && !call->server->has_agent_per_host)
+        consul_report_conflict(call, d->old);
     bool is_update = d->old != NULL && d->old == registry_find(registry, d->service, spec->id);
     r->has_old = d->old != NULL && !is_update && registry_file(registry, d->old) == NULL;
     if (r->has_old) {
@@ -128,12 +146,13 @@ static enum http_outcome submit(struct http_call *call, struct consul_draft *d)
     if (is_update)
         call->event.u.reg.base = spec_ref(d->old->spec);
     call->event.u.reg.no_takeover = d->node == NULL && !r->has_id_conflict;
+    call->event.u.reg.is_id_per_client = call->server->has_agent_per_host;
     return HTTP_EVENT;
 }
 
 /* Returns the request to step 0, up to RETRIES_MAX times, if its registration failed with ERR_NOLEASE (a concurrent
- * change) or with ERR_MOVED (another instance uses the instance ID). After ERR_MOVED, the next attempt adds this node's
- * name to the ID. */
+ * change) or with ERR_MOVED (another instance uses the instance ID). After ERR_MOVED, the next attempt derives
+ * another ID. */
 static void restart_after_conflict(struct http_call *call)
 {
     struct consul_registration *r = call->state;
@@ -195,6 +214,8 @@ static int prepare_service(struct http_call *call, json_t *body, struct consul_d
     if (has_own_name(call, d)) /* As in Consul. Vault registers the name that it advertises to its clients. */
         d->definition.address.text = NULL;
     const char *address = call->request->peer;
+    if (call->server->has_agent_per_host && call->client[0] != '\0') /* The peer may be a load balancer. */
+        address = call->client;
     if (address == NULL && d->definition.address.text == NULL) {
         address = call->server->node_address;
         rc = definition_add_meta(&d->decoder, &d->definition, META_AGENT, "", call->server->node);

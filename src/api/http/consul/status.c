@@ -4,6 +4,8 @@
 
 #include <stdio.h>
 
+#include "base/text/cstr.h"
+
 /* Consul's default Raft and gossip ports. They are placeholders: clients only check that a leader exists. */
 #define RAFT_PORT      8300
 #define SERF_PORT      8301
@@ -54,12 +56,12 @@ static void write_member(struct http_call *call, struct json *j, const struct ow
     const struct http_server *s = call->server;
     json_open(j, NULL, '{');
     json_text(j, "Name", node->name);
-    json_text(j, "Addr", s->nodes != NULL ? node->host : s->node_address);
+    json_text(j, "Addr", node->host);
     json_uint(j, "Port", SERF_PORT);
     json_open(j, "Tags", '{');
     json_text(j, "build", CONSUL_VERSION ":rollcall");
     json_text(j, "dc", s->datacenter);
-    json_text(j, "role", "consul");
+    json_text(j, "role", consul_is_server(s, node->name) ? "consul" : "node");
     json_close(j, '}');
     json_uint(j, "Status", node->is_down ? SERF_FAILED : SERF_ALIVE);
     json_uint(j, "ProtocolMin", 1);
@@ -82,9 +84,13 @@ enum http_outcome consul_agent_members(struct http_call *call)
     return HTTP_RESPONDED;
 }
 
+/* GET /v1/agent/self: describes the agent that the request addresses. Clients read their own node and address here. */
 enum http_outcome consul_agent_self(struct http_call *call)
 {
     const struct http_server *s = call->server;
+    struct owner agent = {.name = consul_agent_name(call)};
+    CSTR_COPY(agent.host, consul_agent_address(call));
+    const struct owner *member = consul_cluster_node(s, agent.name);
     char id[CONSUL_NODE_ID_MAX];
     struct json j;
     if (!consul_begin(call, 0, &j))
@@ -93,19 +99,16 @@ enum http_outcome consul_agent_self(struct http_call *call)
     json_open(&j, "Config", '{');
     json_text(&j, "Datacenter", s->datacenter);
     json_text(&j, "PrimaryDatacenter", s->datacenter);
-    json_text(&j, "NodeName", s->node);
-    json_text(&j, "NodeID", consul_node_id(s->node, id));
+    json_text(&j, "NodeName", agent.name);
+    json_text(&j, "NodeID", consul_node_id(agent.name, id));
     json_text(&j, "Revision", s->version);
-    json_bool(&j, "Server", true);
+    json_bool(&j, "Server", consul_is_server(s, agent.name));
     json_text(&j, "Version", CONSUL_VERSION);
     json_close(&j, '}');
     json_open(&j, "DebugConfig", '{');
     json_close(&j, '}');
     json_name(&j, "Member");
-    if (s->nodes != NULL)
-        write_member(call, &j, s->nodes->self);
-    else
-        write_member(call, &j, &(struct owner){.name = s->node});
+    write_member(call, &j, member != NULL ? member : &agent);
     json_open(&j, "Stats", '{');
     json_close(&j, '}');
     json_open(&j, "Meta", '{');

@@ -6,7 +6,6 @@
 #include <stdio.h>
 
 #include "api/http/cache.h"
-#include "base/hash.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
@@ -72,9 +71,11 @@ bool consul_is_in_pass(const struct http_call *call, const struct instance *i)
     const char *near = http_param(call, "near");
     if (near == NULL)
         return true;
+    bool is_near;
     if (strcmp(near, "_agent") == 0)
-        near = call->server->node;
-    bool is_near = consul_is_on_node(call->server, i, near);
+        is_near = consul_is_on_agent(call, i);
+    else
+        is_near = consul_is_on_node(call->server, i, near);
     if (call->list_pass == 0)
         return is_near;
     return !is_near;
@@ -138,51 +139,18 @@ enum check_status consul_served_status(const struct http_call *call, const struc
 
 /* ── nodes ── */
 
-/* Returns true if catalog/register put the instance on a node that has no agent. */
-static bool is_external(const struct instance *i)
-{
-    return i != NULL && spec_meta(i->spec, META_NODE) != NULL;
-}
-
-bool consul_names_node(const char *wanted, const char *node_name)
-{
-    if (strcasecmp(node_name, wanted) == 0)
-        return true;
-    char id[CONSUL_NODE_ID_MAX];
-    return strlen(wanted) == sizeof(id) - 1 && strcmp(consul_node_id(node_name, id), wanted) == 0;
-}
-
-const struct owner *consul_cluster_node(const struct http_server *s, const char *name)
-{
-    if (s->nodes == NULL)
-        return NULL;
-    for (const struct owner *node = s->nodes->self; node != NULL; node = node->next)
-        if (node->is_listed && consul_names_node(name, node->name))
-            return node;
-    return NULL;
-}
-
 void consul_each_node(struct http_call *call, struct json *j, consul_node_fn *each)
 {
     const struct http_server *s = call->server;
     if (s->nodes == NULL) {
-        const struct owner standalone = {.name = s->node, .is_live = true, .is_listed = true};
+        struct owner standalone = {.name = s->node, .is_live = true, .is_listed = true};
+        CSTR_COPY(standalone.host, s->node_address);
         each(call, j, &standalone);
         return;
     }
     for (const struct owner *node = s->nodes->self; node != NULL; node = node->next)
         if (node->is_listed)
             each(call, j, node);
-}
-
-char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX])
-{
-    uint64_t a = hash_text(name, 1);
-    uint64_t b = hash_text(name, 2);
-    /* The constants are the version and the variant of a random UUID (RFC 9562, section 5.4). */
-    snprintf(out, CONSUL_NODE_ID_MAX, "%08" PRIx64 "-%04" PRIx64 "-4%03" PRIx64 "-%04" PRIx64 "-%012" PRIx64, a >> 32,
-             (a >> 16) & 0xffff, a & 0xfff, 0x8000 | (b >> 50), b & UINT64_C(0xffffffffffff));
-    return out;
 }
 
 static void node_tagged_addresses(struct json *j, const char *address)
@@ -196,25 +164,17 @@ static void node_tagged_addresses(struct json *j, const char *address)
     json_close(j, '}');
 }
 
-const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TEXT_MAX])
-{
-    const char *address = spec_meta(i->spec, META_NODE_ADDRESS);
-    if (address != NULL)
-        return address;
-    return consul_address(i, buffer);
-}
-
 /* Returns the address of the node `name`: the one that it announces in the cluster, else the one that its instance `i`
  * records, else that of this server. `i` may be NULL. */
 static const char *address_of_node(const struct http_server *s, const struct instance *i, const char *name,
                                    char buffer[ADDRESS_TEXT_MAX])
 {
-    if (s->nodes != NULL && !is_external(i)) {
+    if (s->nodes != NULL && !consul_is_external(i)) {
         const struct owner *node = s->nodes->find(s->nodes, name);
         if (node != NULL && node->host[0] != '\0')
             return node->host;
     }
-    bool is_this_server = name == s->node; /* consul_node_name returns this pointer for an instance without a node. */
+    bool is_this_server = !consul_is_external(i) && strcmp(name, s->node) == 0;
     if (i != NULL && !is_this_server)
         return consul_node_address(i, buffer);
     return s->node_address;
@@ -230,7 +190,7 @@ void consul_write_node_members(struct json *j, const struct http_server *s, cons
     json_text(j, "Node", name);
     json_text(j, "Address", address);
     json_text(j, "Datacenter", s->datacenter);
-    if (is_external(i))
+    if (consul_is_external(i))
         json_text(j, "TaggedAddresses", NULL);
     else
         node_tagged_addresses(j, address);
@@ -246,7 +206,7 @@ static bool has_node_meta(const struct instance_spec *spec)
 
 void consul_write_node_meta(struct json *j, const char *key, const struct instance *i)
 {
-    bool has_agent = !is_external(i);
+    bool has_agent = !consul_is_external(i);
     if (!has_agent && !has_node_meta(i->spec)) {
         json_text(j, key, NULL);
         return;

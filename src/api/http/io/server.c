@@ -11,8 +11,10 @@
 
 #include "api/http/io/server.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 
+#include "base/log.h"
 #include "base/minmax.h"
 #include "api/http/cache.h"
 #include "api/http/consul/ids.h"
@@ -22,7 +24,8 @@
 #include "platform/sys/random.h"
 #include "model/registry/setting/value.h"
 
-#define MEMORY_LIMIT 12288 /* libmicrohttpd's buffer per connection, in bytes; the request headers must fit */
+#define MEMORY_LIMIT      12288 /* libmicrohttpd's buffer per connection, in bytes; the request headers must fit */
+#define CONFLICT_SHOWN_MS (24 * 60 * 60 * 1000) /* how long INFO shows a conflict, which need not recur */
 
 /* ── libmicrohttpd ── */
 
@@ -135,6 +138,33 @@ void httpd_setting_changed(struct httpd *h, const struct registry_setting *setti
     http_waiters_changed(&h->waiters, setting_service(setting, service), false);
 }
 
+/* ── hosts that use the same Consul ID ── */
+
+/* Returns true if the server is one agent for all hosts, and the operator has not chosen that. */
+static bool warns_of_conflicts(const struct httpd *h)
+{
+    return !h->server.has_agent_per_host && h->config->agent_per_host == AGENT_PER_HOST_AUTO;
+}
+
+static void on_conflict(struct http_server *s, const struct http_conflict *c)
+{
+    struct httpd *h = CONTAINER_OF(s, struct httpd, server);
+    const char *impact = "the deregistration is ignored, because the instance has not failed";
+    const char *remedy = "if it must go, use `rollcall deregister`";
+    if (warns_of_conflicts(h)) {
+        snprintf(h->conflict, sizeof(h->conflict), "%s has displaced the instance of %s that %s registered", c->caller,
+                 c->service, c->holder);
+        h->conflict_until_ms = s->time->mono_ms + CONFLICT_SHOWN_MS;
+        impact = "the instance is removed or replaced";
+        remedy = "if these are different hosts, set [http] agent_per_host = yes";
+    } else if (!s->has_agent_per_host) {
+        return;
+    }
+    if (log_admit("service", c->service))
+        log_event(LOG_LEVEL_WARN, "consul_id_conflict", "service", c->service, "id", c->id, "registered_by", c->holder,
+                  "client", c->caller, "impact", impact, "remedy", remedy, NULL);
+}
+
 /* ── event loop iteration ── */
 
 void httpd_flush(struct httpd *h)
@@ -244,6 +274,7 @@ int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct er
                 .collect = deps->daemon.collect,
                 .not_ready_reason = deps->daemon.not_ready,
                 .is_joining = &deps->role->is_joining},
+        .on_conflict = on_conflict,
     };
     listeners_init(&h->listeners, h->loop,
                    &(struct listeners_callbacks){.accepted = peer_accepted, .refused = peer_refused, .arg = h});
@@ -294,6 +325,10 @@ void httpd_configure(struct httpd *h, const struct module_settings *settings)
     h->server.names[1] = (struct http_names){h->config->names, h->config->n_names};
     h->server.options = &c->registry.options;
     h->server.datacenter = h->config->datacenter;
+    if (h->config->agent_per_host == AGENT_PER_HOST_AUTO)
+        h->server.has_agent_per_host = h->server.nodes != NULL;
+    else
+        h->server.has_agent_per_host = h->config->agent_per_host == AGENT_PER_HOST_YES;
     httpd_set_tokens(h, h->server.tokens); /* Client certificates are verified again. */
 }
 
@@ -316,4 +351,6 @@ void httpd_counts(const struct httpd *h, struct httpd_counts *out)
     out->buffered = h->admission.bytes;
     out->cached = http_cache_bytes(h->server.cache);
     out->waiting = h->waiters.n;
+    if (h->server.time->mono_ms < h->conflict_until_ms && warns_of_conflicts(h))
+        out->conflict = h->conflict;
 }

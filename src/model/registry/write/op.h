@@ -59,6 +59,7 @@ struct op {
     struct instance_checks *checks; /* Check state for `spec`, preallocated before the write is sent. */
     struct binding *binding;        /* For REGISTER with SESSION. Ownership passes to the entry on commit. */
     bool no_takeover;               /* For REGISTER: see struct event. */
+    bool is_id_per_client;          /* Likewise. */
     struct instance_spec *base;     /* For REGISTER: see struct event. Holds a reference. */
     uint64_t hold_ms;               /* For DEREGISTER: how long to block re-registration of the ID. */
     bool has_crashed;               /* For DEREGISTER: the removal is a failure. */

@@ -297,6 +297,7 @@ static int submit(struct registry *r, struct entry *e, const struct event *ev, u
     if (ev->u.reg.base != NULL)
         op->base = spec_ref(ev->u.reg.base);
     op->no_takeover = ev->u.reg.no_takeover;
+    op->is_id_per_client = ev->u.reg.is_id_per_client;
     if (e->pending != NULL && quota_admit_waiting(r, op, now_ms, &x) != 0) {
         op_free(r, op);
         return reject(r, ev, &x, out);

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
 #include "model/registry/emit.h"
 #include "model/registry/entry.h"
 #include "model/registry/health/checks.h"
@@ -59,10 +60,12 @@ static bool texts_differ(const char *a, const char *b)
     return a != NULL && b != NULL && strcmp(a, b) != 0;
 }
 
-/* Returns whether `spec` is for another Consul instance than the registered one with the same ID. Different ServiceIDs,
- * such as Web_1 and web-1, can map to the same instance ID, and each node has its own ServiceIDs. */
-static bool is_other_instance(const struct entry *e, const struct instance_spec *spec)
+/* Returns whether `op` is for another Consul instance than the registered one with the same ID. Different ServiceIDs,
+ * such as Web_1 and web-1, can map to the same instance ID, and each agent has its own ServiceIDs. */
+static bool is_other_instance(const struct op *op)
 {
+    const struct entry *e = op->entry;
+    const struct instance_spec *spec = op->spec;
     const struct instance_spec *old = e->pub.spec;
     if (old == NULL)
         return false;
@@ -73,6 +76,9 @@ static bool is_other_instance(const struct entry *e, const struct instance_spec 
     bool can_change_node = old_node == NULL || attribute_count(old, ATTRIBUTE_CLIENT) > 0;
     if (can_change_node && spec_same_endpoint(old, spec))
         return false;
+    bool has_same_client = cstr_equal(attribute_text(old, ATTRIBUTE_CLIENT), attribute_text(spec, ATTRIBUTE_CLIENT));
+    if (op->is_id_per_client && !has_same_client && !spec_same_endpoint(old, spec))
+        return true;
     if (old_node == NULL) /* Its owner counts as its node. */
         return e->pub.owner != NULL;
     return texts_differ(old_node, attribute_text(spec, ATTRIBUTE_NODE));
@@ -101,7 +107,7 @@ static int check_replacement(const struct op *op, uint64_t now_ms, struct err *x
         bool is_base_current = entry_is_registered(e) && spec_equal(e->pub.spec, op->base);
         if (!is_base_current)
             return err_set(x, ERR_NOLEASE, "instance \"%s\" was changed by another request; try again", id);
-    } else if (op->no_takeover && is_other_instance(e, op->spec)) {
+    } else if (op->no_takeover && is_other_instance(op)) {
         return err_set(x, ERR_MOVED, "id \"%s\" is already used by a different instance", id);
     }
     if (is_on_other_host(e, op->spec))

@@ -238,7 +238,7 @@ def test_heartbeat_through_another_node_selects_its_check(cluster):
     assert get(c[1], "health/service/db?consistent&passing") == []
     put(c[1], "agent/check/fail/service:w:1?note=down", remote)
     put(c[1], "agent/check/pass/service:w:2", remote)
-    assert checks(c[0]) == {"service:w:1": "critical", "service:w:2": "passing"}
+    assert checks(c[0], path="health/checks/web") == {"service:w:1": "critical", "service:w:2": "passing"}
     put(c[1], "catalog/register", **NODE, Check={"Name": "c", "ServiceID": "db", "Status": "passing"})
     assert len(get(c[0], "health/service/db?consistent&passing")) == 1
 

@@ -1,4 +1,4 @@
-"""The HTTP API in a cluster. Each node acts as a separate Consul agent, and all share one catalog."""
+"""The HTTP API in a cluster. Each node's host is a separate Consul agent, and all share one catalog."""
 
 import concurrent.futures
 import json
@@ -34,19 +34,14 @@ def test_each_node_is_an_agent_of_one_catalog(cluster):
     assert found(c[0], "consistent") == [("n0", "10.0.0.1")]
 
 
-def test_service_ids_are_scoped_to_the_agent(cluster):
-    """Spring clients use the same ID, NAME-PORT, on every host."""
-    c = cluster(nodes=2)
-    for _ in range(2):
-        for i, node in enumerate(c):
-            register(node, Name="web", ID="web-80", Address=f"10.0.0.{i + 1}", Check={"TTL": "1h", "Status": "passing"})
-            assert (f"n{i}", f"10.0.0.{i + 1}") in found(node, "consistent&passing")
-    for node in c:
-        assert sorted(found(node, "consistent&passing")) == [("n0", "10.0.0.1"), ("n1", "10.0.0.2")]
-    assert http_request(c[1], "PUT", "/v1/agent/check/fail/service:web-80")[0] == 200
-    assert found(c[1], "consistent&passing") == [("n0", "10.0.0.1")]
-    assert http_request(c[0], "PUT", "/v1/agent/service/deregister/web-80")[0] == 200
-    assert found(c[1], "consistent") == [("n1", "10.0.0.2")]
+def test_each_node_can_be_one_agent_for_all_hosts(cluster):
+    c = cluster(nodes=2, options={"http.agent_per_host": "no"})
+    for node, n in (c[0], 1), (c[0], 2), (c[1], 3):
+        register(node, {"X-Forwarded-For": f"10.0.0.{n}"}, Name="web", ID="web-80", Address=f"10.0.0.{n}")
+    for client, left in ("10.0.0.1", [("n0", "10.0.0.2")]), ("10.0.0.2", []):  # A client reaches its own at any node.
+        assert len(found(c[1], "consistent")) > len(left)
+        http_request(c[1], "PUT", "/v1/agent/service/deregister/web-80", headers={"X-Forwarded-For": client})
+        assert found(c[0], "consistent") == left
 
 
 def test_two_agents_register_the_same_id_concurrently(cluster):
@@ -76,11 +71,10 @@ def test_heartbeat_at_another_node_reaches_the_owner(cluster):
     register(c[0], {"X-Forwarded-For": "10.0.0.1:4711"}, Name="web", ID="host:web:80", Address="10.0.0.1",
              Check={"TTL": "1h"})
     assert found(c[1], "consistent&passing") == []
-    for client, status in (("10.0.0.2", 500), ("10.0.0.1, 10.9.9.9", 200)):
-        assert http_request(c[1], "PUT", "/v1/agent/check/pass/service:host:web:80?note=from+afar",
-                            headers={"X-Forwarded-For": client})[0] == status
-    assert found(c[0], "passing") == [("n0", "10.0.0.1")]
-    wait_until(lambda: found(c[1], "passing") == [("n0", "10.0.0.1")])
+    assert http_request(c[1], "PUT", "/v1/agent/check/pass/service:host:web:80?note=from+afar",
+                        headers={"X-Forwarded-For": "10.0.0.1, 10.9.9.9"})[0] == 200
+    assert found(c[0], "passing") == [("10.0.0.1", "10.0.0.1")]
+    wait_until(lambda: found(c[1], "passing") == [("10.0.0.1", "10.0.0.1")])
 
 
 def test_node_with_a_stale_view_is_not_ready(cluster):

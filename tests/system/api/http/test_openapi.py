@@ -66,7 +66,8 @@ def test_attributes_are_described(api):
     schemas = api.document["components"]["schemas"]
     assert "weight" in names and names <= set(schemas["Instance"]["required"])
     registered = {key.lower() for key in schemas["Registration"]["properties"]}
-    assert {name for name in names if name.replace("_", "") not in registered} == {"node", "client", "keeper", "silent"}
+    assert {name for name in names if name.replace("_", "") not in registered} == {
+        "node", "client", "host_name", "host_address", "keeper", "silent"}
     check = schemas["CheckDefinition"]["properties"]
     assert {"HTTP", "TTL", "CheckID", "TLSSkipVerify", "GRPCUseTLS", "FailuresBeforeCritical"} <= set(check)
 

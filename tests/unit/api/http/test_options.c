@@ -20,6 +20,7 @@ static void http_options_match_the_specification(void **state)
         {"insecure", "no", NULL, "yes", "0", "", "maybe", "yes", RELOADS},
         {"allowed_hosts", "", NULL, "a", "b.c.d.", NULL, ".", "rollcall.example.com", RELOADS},
         {"datacenter", "dc1", NULL, "a", "eu-west_1", "", "a b", "dc2", RELOADS},
+        {"agent_per_host", "auto", NULL, "yes", "no", "", "maybe", "yes", RELOADS},
         {"clients", "2000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
         {"clients_per_address", "1000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
     };

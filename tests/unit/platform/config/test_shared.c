@@ -50,6 +50,7 @@ static const struct {
     {"etcd", "session max_staleness stale_after node_grace", "a policy"},
     {"health", "flap_changes flap_window flap_hold", "a policy"},
     {"http", "datacenter", "a policy"},
+    {"http", "agent_per_host", "a policy"},
     {"access", "anonymous", "rights, and no right reads a local file"},
     {"dns", "failover", "it chooses among the node's own [forward] sections"},
     {"service", "failover", "it chooses among the node's own [forward] sections"},

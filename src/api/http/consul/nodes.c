@@ -1,0 +1,191 @@
+/* There are no objects for hosts. An instance records where it came from, and the names are derived for each request,
+ * so a change of [http] agent_per_host or of the cluster's nodes rewrites nothing.
+ *
+ * Any client can forge X-Forwarded-For and HOST_NAME. They select among instances, and grant no permission. */
+#include "api/http/consul/nodes.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+#include <strings.h>
+
+#include "base/hash.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
+#include "model/registry/override/override.h"
+
+#define V4_MAPPED_PREFIX "::ffff:" /* RFC 4291, section 2.5.5.2 */
+
+/* ── servers ── */
+
+char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX])
+{
+    uint64_t a = hash_text(name, 1);
+    uint64_t b = hash_text(name, 2);
+    /* The constants are the version and the variant of a random UUID (RFC 9562, section 5.4). */
+    snprintf(out, CONSUL_NODE_ID_MAX, "%08" PRIx64 "-%04" PRIx64 "-4%03" PRIx64 "-%04" PRIx64 "-%012" PRIx64, a >> 32,
+             (a >> 16) & 0xffff, a & 0xfff, 0x8000 | (b >> 50), b & UINT64_C(0xffffffffffff));
+    return out;
+}
+
+bool consul_names_node(const char *wanted, const char *node_name)
+{
+    if (strcasecmp(node_name, wanted) == 0)
+        return true;
+    char id[CONSUL_NODE_ID_MAX];
+    return strlen(wanted) == sizeof(id) - 1 && strcmp(consul_node_id(node_name, id), wanted) == 0;
+}
+
+const struct owner *consul_cluster_node(const struct http_server *s, const char *name)
+{
+    if (s->nodes == NULL)
+        return NULL;
+    for (const struct owner *node = s->nodes->self; node != NULL; node = node->next)
+        if (node->is_listed && consul_names_node(name, node->name))
+            return node;
+    return NULL;
+}
+
+bool consul_is_server(const struct http_server *s, const char *name)
+{
+    return consul_names_node(name, s->node) || consul_cluster_node(s, name) != NULL;
+}
+
+/* Returns the name of the server that has this IP address, or else the address. */
+static const char *host_at(const struct http_server *s, const char *address)
+{
+    if (strcmp(address, s->node_address) == 0)
+        return s->node;
+    if (s->nodes == NULL)
+        return address;
+    for (const struct owner *node = s->nodes->self; node != NULL; node = node->next)
+        if (node->is_listed && strcmp(node->host, address) == 0)
+            return node->name;
+    return address;
+}
+
+/* ── the caller ── */
+
+/* Copies the first address of an X-Forwarded-For header in its canonical spelling. Returns false if the header does not
+ * start with one. */
+static bool parse_forwarded_for(const char *header, char out[IP_ADDRESS_TEXT_MAX])
+{
+    char text[IP_ADDRESS_TEXT_MAX];
+    if (header[0] == '[')
+        header++;
+    if (ascii_has_prefix(header, V4_MAPPED_PREFIX))
+        header += strlen(V4_MAPPED_PREFIX);
+    if (sscanf(header, "%45[0-9a-fA-F.:]", text) != 1)
+        return false;
+    char *dot = strchr(text, '.');
+    if (dot != NULL) /* Some load balancers append the port to an IPv4 address. */
+        dot[strcspn(dot, ":")] = '\0';
+    struct override_host host;
+    if (!address_is_ip(text) || override_host_parse(text, &host, NULL) != 0)
+        return false;
+    strcpy(out, host.text);
+    return true;
+}
+
+void consul_identify_client(struct http_call *call)
+{
+    const struct http_request *request = call->request;
+    if (request->forwarded_for == NULL || !parse_forwarded_for(request->forwarded_for, call->client))
+        CSTR_COPY(call->client, cstr_or_empty(request->peer));
+    if (host_is_loopback(call->client))
+        call->client[0] = '\0';
+}
+
+const char *consul_client_host(const struct http_call *call)
+{
+    if (call->client[0] == '\0')
+        return call->server->node;
+    return host_at(call->server, call->client);
+}
+
+const char *consul_agent_name(const struct http_call *call)
+{
+    return call->server->has_agent_per_host ? consul_client_host(call) : call->server->node;
+}
+
+const char *consul_agent_address(const struct http_call *call)
+{
+    if (call->server->has_agent_per_host && call->client[0] != '\0')
+        return call->client;
+    return call->server->node_address;
+}
+
+/* ── instances ── */
+
+bool consul_is_external(const struct instance *i)
+{
+    return i != NULL && spec_meta(i->spec, META_NODE) != NULL;
+}
+
+/* Returns the server at which the instance was registered or, if that is not recorded, its owner. */
+static const char *server_of(const struct http_server *s, const struct instance *i)
+{
+    const char *registered_at = attribute_text(i->spec, ATTRIBUTE_NODE);
+    if (s->nodes != NULL && registered_at != NULL)
+        return registered_at;
+    return i->owner != NULL ? i->owner->name : s->node;
+}
+
+const char *consul_registrant_host(const struct http_server *s, const struct instance *i)
+{
+    const char *address = attribute_text(i->spec, ATTRIBUTE_CLIENT);
+    bool is_from_agent = attribute_count(i->spec, ATTRIBUTE_HOST_NAME) > 0 && spec_has_keeper(i->spec);
+    if (is_from_agent && keeper_host_is_remote(spec_keeper_host(i->spec)))
+        address = spec_keeper_host(i->spec);
+    if (address == NULL || host_is_loopback(address))
+        return server_of(s, i);
+    return host_at(s, address);
+}
+
+const char *consul_node_name(const struct http_server *s, const struct instance *i)
+{
+    if (i == NULL)
+        return s->node;
+    const char *external = spec_meta(i->spec, META_NODE);
+    if (external != NULL)
+        return external;
+    const char *claimed = attribute_text(i->spec, ATTRIBUTE_HOST_NAME);
+    if (claimed == NULL)
+        return s->has_agent_per_host ? consul_registrant_host(s, i) : server_of(s, i);
+    /* Only the connection shows whether a host is a server's, so no client can pose as one. */
+    if (consul_is_server(s, claimed) || host_is_loopback(claimed))
+        return consul_registrant_host(s, i);
+    return claimed;
+}
+
+const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TEXT_MAX])
+{
+    const char *address = spec_meta(i->spec, META_NODE_ADDRESS);
+    if (address == NULL)
+        address = attribute_text(i->spec, ATTRIBUTE_HOST_ADDRESS);
+    if (address == NULL)
+        address = attribute_text(i->spec, ATTRIBUTE_CLIENT);
+    return address != NULL ? address : spec_target(i->spec, NULL, buffer);
+}
+
+bool consul_is_on_server(const struct http_server *s, const struct instance *i)
+{
+    return !consul_is_external(i) && strcmp(server_of(s, i), s->node) == 0;
+}
+
+bool consul_is_on_agent(const struct http_call *call, const struct instance *i)
+{
+    const struct http_server *s = call->server;
+    if (!s->has_agent_per_host)
+        return consul_is_on_server(s, i);
+    return !consul_is_external(i) && strcmp(consul_registrant_host(s, i), consul_client_host(call)) == 0;
+}
+
+bool consul_has_agent_address(const struct http_call *call, const struct instance *i)
+{
+    const char *address = consul_agent_address(call);
+    struct override_host host;
+    if (host_is_loopback(address)) /* Every host has that address. */
+        return false;
+    return override_host_parse(address, &host, NULL) == 0 && override_host_has(&host, i);
+}

@@ -1,0 +1,54 @@
+/* Decides which Consul agent a request addresses, and on which Consul node an instance is.
+ *
+ * Consul's clients assume one agent per host. With [http] agent_per_host, each calling host is therefore an agent, and
+ * otherwise each server is. A host goes by the name of the server that runs on it, or else by its IP address.
+ *
+ *     instance                         node                            agent with agent_per_host
+ *     from catalog/register            the one that the request names  none
+ *     from `rollcall agent`            its HOST_NAME                   the host from which it connects
+ *     from another Consul client       its agent                       the host of that client
+ *     any other                        its server                      its server
+ *
+ * All returned strings are borrowed from the arguments. */
+#ifndef API_HTTP_CONSUL_NODES_H
+#define API_HTTP_CONSUL_NODES_H
+
+#include "api/http/http.h"
+
+#define CONSUL_NODE_ID_MAX 37
+#define CONSUL_LOCAL_HOST  "localhost" /* the HOST_NAME of an instance that a server's own host has registered */
+
+/* ── servers ── */
+
+char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX]); /* derives a stable UUID; returns `out` */
+/* Returns true if `wanted` is the node's name, in any letter case, or its ID. */
+bool consul_names_node(const char *wanted, const char *node_name);
+/* Returns the listed cluster node with this name or ID, or NULL. */
+const struct owner *consul_cluster_node(const struct http_server *s, const char *name);
+bool consul_is_server(const struct http_server *s, const char *name); /* this server or a listed cluster node */
+
+/* ── the caller ── */
+
+/* Sets call->client from X-Forwarded-For or else the source address. */
+void consul_identify_client(struct http_call *call);
+const char *consul_client_host(const struct http_call *call); /* the name of the calling host */
+const char *consul_agent_name(const struct http_call *call);  /* the name of the agent that the request addresses */
+const char *consul_agent_address(const struct http_call *call);
+
+/* ── instances ── */
+
+bool consul_is_external(const struct instance *i); /* true if it is on a node without an agent; accepts NULL */
+/* Returns the name of the host that has registered the instance. If that is not recorded, its server stands in. */
+const char *consul_registrant_host(const struct http_server *s, const struct instance *i);
+/* Returns the name of the instance's node. A NULL instance selects this server. */
+const char *consul_node_name(const struct http_server *s, const struct instance *i);
+/* Returns the address that the instance records for its node. It may be written to `buffer`. */
+const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TEXT_MAX]);
+/* Returns true if the instance was registered at this server, and is not external. */
+bool consul_is_on_server(const struct http_server *s, const struct instance *i);
+/* Returns true if the instance belongs to the agent that the request addresses. */
+bool consul_is_on_agent(const struct http_call *call, const struct instance *i);
+/* Returns true if the instance has the address of that agent, or a host name that resolves to it. */
+bool consul_has_agent_address(const struct http_call *call, const struct instance *i);
+
+#endif

@@ -1,0 +1,209 @@
+"""Each calling host is a Consul agent of its own. X-Forwarded-For stands for the hosts, and host 0 is the server's."""
+
+import concurrent.futures
+import itertools
+import json
+import os
+
+import pytest
+
+import consul_hosts
+from certificates import reload
+from consul_hosts import ADDRESSES, EXPORTER, SHARED_IDS, TTL, named, parsed, passing
+from http_client import http_request
+from listing import listed
+from waiting import wait_until
+
+PER_HOST = {"http.agent_per_host": "yes"}
+TOKENS = "web web-12345678 read=* write=web\nother other-123456 read=* write=other\nall all-12345678 write=*\n"
+WEB, OTHER, ALL = (line.split()[1] for line in TOKENS.splitlines())
+needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+
+
+def caller(*servers, token=None):
+    """Returns the `call` of consul_hosts, which uses the servers in turn."""
+    turns = itertools.cycle(servers)
+
+    def call(n, method, path, body=None):
+        s = next(turns)
+        if len(servers) > 1:
+            http_request(s, "GET", "/v1/catalog/services?consistent")
+        headers = {"X-Forwarded-For": ADDRESSES[n]} if n > 0 else None
+        return parsed(*http_request(s, method, f"/v1/{path}", body and json.dumps(body), token, headers))
+    return call
+
+
+def register(call, n, at=None, **more):
+    """Registers web-80 from host `n`, with the address of host `at`."""
+    body = {"Name": "web", "ID": "web-80", "Address": ADDRESSES[at or n], "Port": 80, "Check": TTL, **more}
+    assert call(n, "PUT", "agent/service/register", body)[0] == 200
+
+
+def ports(s):
+    return sorted(instance["port"] for instance in listed(s, "web"))
+
+
+@pytest.fixture
+def access(tmp_path):
+    (tmp_path / "tokens").write_text(TOKENS)
+    (tmp_path / "tokens").chmod(0o600)
+    return {"access.tokens": tmp_path / "tokens"}
+
+
+def test_hosts_of_a_standalone_server(server):
+    call = caller(server(options=PER_HOST))
+    for ids in SHARED_IDS:
+        consul_hosts.hosts_share_an_id(call, *ids)
+    consul_hosts.hosts_list_only_their_own(call)
+
+
+@pytest.mark.seconds(120)
+def test_hosts_of_a_cluster_call_any_node(cluster):
+    c = cluster(nodes=2)
+    call = caller(*c.nodes)
+    consul_hosts.hosts_share_an_id(call, "orders-8080")
+    consul_hosts.hosts_list_only_their_own(call)
+
+    at_one_node = caller(c[0])  # It chooses each instance ID before etcd has confirmed the others.
+    with concurrent.futures.ThreadPoolExecutor(3) as pool:
+        for k in range(5):
+            list(pool.map(lambda n, k=k: register(at_one_node, n, ID=f"web-{k}"), ADDRESSES))
+    assert sorted(passing(call, "web")) == sorted([*ADDRESSES] * 5)
+
+
+def test_the_servers_own_host_is_one_more_agent(server):
+    s = server(options=PER_HOST)
+    call = caller(s)
+    register(call, 0, at=3)
+    assert call(1, "GET", "agent/services")[1] == {}
+    assert call(1, "PUT", "agent/service/maintenance/web-80?enable=true")[0] == 404
+    for path in "name/web", "id/web-80":  # Host 1 may be a load balancer.
+        assert call(1, "GET", f"agent/health/service/{path}")[0] == 200
+    register(call, 1)
+    assert call(2, "PUT", "agent/check/fail/service:web-80")[0] == 500
+    for n, first in (1, 1), (0, 3):  # The second response must not come from the cache.
+        assert passing(call, "web", n, "&near=_agent")[0] == first
+    assert call(0, "PUT", "catalog/deregister", {"Node": ADDRESSES[1]})[0] == 200
+    assert passing(call, "web") == [3]
+
+
+def test_a_client_whose_address_has_changed(server):
+    s = server(options=PER_HOST)
+    call = caller(s)
+    register(call, 1)
+    for is_drained in "true", "false":
+        assert call(1, "PUT", f"agent/service/maintenance/web-80?enable={is_drained}")[0] == 200
+        assert call(2, "PUT", "agent/service/deregister/web-80")[0] == 200
+    assert passing(call, "web") == [1]
+    s.wait_log("the deregistration is ignored")
+    assert call(2, "PUT", "agent/check/fail/service:web-80")[0] == 200
+    assert call(2, "PUT", "agent/service/deregister/web-80")[0] == 200
+    assert ports(s) == []
+
+    register(call, 1, at=3)
+    register(call, 2, at=3)
+    assert ports(s) == [80] and call(1, "GET", "agent/services")[1] == {}
+    register(call, 1, at=3, Port=81)
+    register(call, 1, at=3, Port=82)
+    assert ports(s) == [80, 82]
+    for n in 1, 3:  # The host at its address may remove the one that is left.
+        assert call(n, "PUT", "agent/service/deregister/web-80")[0] == 200
+    assert ports(s) == []
+
+
+def test_instances_of_an_earlier_release_keep_working(server, old_release):
+    s = server(programs=old_release, config="", options={"store.type": "sqlite", "store.path": "{directory}/store.db"})
+    call = caller(s)
+    for n in ADDRESSES:
+        register(call, n, ID=f"web:{n}")
+    s.use_programs(os.path.dirname(os.environ["ROLLCALLD"]))
+    s.write("rollcalld.conf", "[http]\nagent_per_host = yes\n")
+    s.restart()
+    register(call, 1, ID="web:1")
+    register(call, 1, ID="web:2", Port=81)
+    assert sorted(call(1, "GET", "agent/services")[1]) == ["web:1", "web:2"] and ports(s) == [80, 80, 80, 81]
+    assert call(2, "PUT", "agent/check/fail/service:web:2")[0] == 200
+    for n in 1, 3:
+        assert sorted(passing(call, "web")) == [1, 1, 3]
+        assert call(n, "PUT", "agent/service/deregister/web:3")[0] == 200
+    assert passing(call, "web") == [1, 1]
+
+
+def test_another_token_cannot_capture_a_hosts_id(server, access):
+    s = server(options={**PER_HOST, **access})
+    web, other = caller(s, token=WEB), caller(s, token=OTHER)
+    register(other, 2, at=1, Name="other")
+    register(web, 1)
+    assert web(2, "PUT", "agent/check/fail/service:web-80")[0] == 200
+    assert (passing(web, "web"), passing(web, "other")) == ([], [1])
+
+    both = caller(s, token=ALL)
+    register(both, 1, at=3, Name="db", ID="x")
+    register(other, 3, Name="other", ID="x", Port=81)
+    assert both(3, "PUT", "agent/check/fail/service:x")[0] == 200
+    assert (passing(web, "db"), sorted(passing(web, "other"))) == ([], [1, 3])
+
+
+def test_a_standalone_server_is_one_agent_and_warns(server):
+    s = server(config="")
+    call = caller(s)
+
+    def doctor():
+        return s.cli("doctor", check=False).stdout
+
+    register(call, 1)
+    register(call, 1, Port=81)
+    assert call(3, "PUT", "agent/service/deregister/web-80")[0] == 200  # An operator may do this.
+    register(call, 1, Check={"TTL": "1h"})
+    assert call(1, "PUT", "agent/check/fail/service:web-80")[0] == 200
+    register(call, 2)  # A new container replaces one that has failed.
+    assert ports(s) == [80] and "consul_id_conflict" not in s.log() and "contend" not in doctor()
+
+    assert call(2, "PUT", "agent/check/pass/service:web-80")[0] == 200
+    register(call, 1)
+    assert passing(call, "web") == [1] and "agent_per_host = yes" in doctor()
+    s.wait_log(f"event=consul_id_conflict service=web id=web-80 registered_by={ADDRESSES[2]} client={ADDRESSES[1]}")
+    register(call, 2, ID="task")
+    assert call(1, "PUT", "agent/service/deregister/task")[0] == 200
+    s.wait_log("event=consul_id_conflict service=web id=task")
+
+    s.write("rollcalld.conf", "[http]\nagent_per_host = yes\n")
+    reload(s)
+    register(call, 2)
+    assert sorted(passing(call, "web")) == [1, 2] and "contend" not in doctor()
+
+
+@needs_root
+def test_the_node_of_an_agents_instance_is_its_host(server, start_agent, tmp_path):
+    s = server(options={"server.id": "srv"})
+    call = caller(s)
+    (tmp_path / "services.d").mkdir(mode=0o755)
+    services = [EXPORTER, {"name": "vip", "address": "192.0.2.1"}]
+    (tmp_path / "services.d/a.json").write_text(json.dumps({"services": services}))
+    for n, address in ADDRESSES.items():
+        start_agent(s, "--address", address, through=named(f"app{n}"))
+    expected = [(f"app{n}", address) for n, address in ADDRESSES.items()]
+
+    def nodes(path):
+        return sorted((entry["Node"], entry["Address"]) for entry in call(0, "GET", path)[1])
+
+    wait_until(lambda: nodes("catalog/service/node-exporter") == nodes("catalog/service/vip") == expected)
+    assert nodes("catalog/nodes") == [*expected, ("srv", "127.0.0.1")]
+    assert len(call(0, "GET", "catalog/node/app2")[1]["Services"]) == 2
+    assert [check["CheckID"] for check in call(0, "GET", "health/node/app2")[1]] == ["serfHealth"]
+
+
+def test_a_token_cannot_pose_as_a_server_or_another_host(server, access):
+    s = server(options={"server.id": "srv", **access})
+    call = caller(s, token=WEB)
+    claims = [(WEB, "web", "app1", "10.0.0.1"), (OTHER, "other", "app1", "10.6.6.6"),
+              (OTHER, "other", "SRV", "10.6.6.7")]
+    for token, service, name, address in claims:
+        s.redis(password=token).execute_command("REGISTER", service, address, 80, "HOST_NAME", name)
+    body = {"Node": "app1", "Address": "10.6.6.8", "Service": {"Service": "other"}}
+    assert caller(s, token=OTHER)(0, "PUT", "catalog/register", body)[0] == 200
+    nodes = {node["Node"]: node["Address"] for node in call(0, "GET", "catalog/nodes")[1]}
+    assert nodes == {"srv": "127.0.0.1", "app1": "10.0.0.1"}
+    assert ("SRV", "10.6.6.7") not in [(e["Node"], e["Address"]) for e in call(0, "GET", "catalog/service/other")[1]]
+    assert caller(s, token=OTHER)(0, "PUT", "catalog/deregister", {"Node": "app1"})[0] == 200
+    assert len(call(0, "GET", "catalog/service/web")[1]) == 1
