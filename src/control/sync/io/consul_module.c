@@ -60,22 +60,24 @@ struct consul_import {
 
 /* ── instances in both registries ── */
 
-/* Returns whether the check can make the instance critical without any result: by its initial status, or by a TTL that
- * expires because the heartbeats still go to Consul. Only a success that was not merely assumed ends that doubt. */
-static bool may_lack_result(const struct instance *i, const struct check_spec *check)
+/* Returns whether a check is healthy before its first result, so that has_passed proves nothing. */
+static bool assumes_success(const struct instance_spec *spec)
 {
-    bool needs_heartbeats = check->type == CHECK_TTL && !check->is_delegated && !check->has_tag;
-    if (!needs_heartbeats)
-        return check->initial == CHECK_CRITICAL && !i->has_passed;
-    return check->initial == CHECK_PASSING || check->initial == CHECK_WARNING || !i->has_passed;
+    for (size_t k = 0; k < spec->n_checks; k++) {
+        enum check_status initial = spec->more->checks[k].initial;
+        if (initial == CHECK_PASSING || initial == CHECK_WARNING)
+            return true;
+    }
+    return false;
 }
 
+/* A failure counts only after a success. Before that, the check itself may be at fault: its script may lack a right, or
+ * its heartbeats may still go to Consul. */
 static bool has_verdict(const struct instance *i)
 {
     enum instance_state state = instance_own_state(i);
-    for (size_t k = 0; state == STATE_CRITICAL && k < i->spec->n_checks; k++)
-        if (may_lack_result(i, &i->spec->more->checks[k]))
-            return false;
+    if (state == STATE_CRITICAL)
+        return i->has_passed && !assumes_success(i->spec);
     return state != STATE_STARTING && state != STATE_LOST;
 }
 

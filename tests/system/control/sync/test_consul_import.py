@@ -2,8 +2,10 @@
 
 import contextlib
 import json
+import os
 import socket
 import ssl
+import tempfile
 
 import pytest
 import redis
@@ -184,6 +186,32 @@ def test_copied_file_with_a_ttl_check_waits_for_heartbeats(importer, consul, sta
     wait_until(lambda: "no heartbeat" in s.cli("ls", "web").stdout, what="the TTL expires")
     catch_up(s, consul)
     assert addresses(s, "web") == ["10.0.0.1"]
+
+
+def test_copied_script_check_decides_only_after_it_has_passed(importer, consul, start_agent, tmp_path):
+    def wait_copy(state):
+        wait_until(lambda: [row["state"] for row in listed(s, "db") if "db.json" in row["source"]] == [state])
+        catch_up(s, consul)
+
+    if os.geteuid() != 0:
+        pytest.skip("only root can run a script as nobody")
+    consul.add("db", "10.0.0.1")
+    s = importer()
+    start_agent(s)
+    with tempfile.NamedTemporaryFile(dir="/tmp") as password:  # Only root can read it.
+        check = {"args": ["sh", "-c", f"cat {password.name} || exit 2"], "interval": "100ms"}
+        definition = {"name": "db", "address": "10.0.0.1", "port": 80, "check": check}
+        (tmp_path / "services.d/db.json").write_text(json.dumps({"service": definition}))
+        wait_copy("critical")
+        assert addresses(s, "db") == ["10.0.0.1"]
+        consul.add("db", "10.0.0.1", status="critical")
+        wait_addresses(s, "db", [])
+
+        os.chmod(password.name, 0o644)
+        wait_copy("passing")
+        consul.add("db", "10.0.0.1")
+    wait_copy("critical")
+    assert addresses(s, "db") == []
 
 
 def test_file_borrows_tags_except_those_of_its_checks(importer, consul, tmp_path):

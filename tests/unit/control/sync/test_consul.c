@@ -823,9 +823,9 @@ static void twin_stays_until_ours_has_a_verdict(void **state)
         {"ttl 1h initial=critical", true, true, false},
         {"ttl 1h initial=passing", false, true, true},
         {"ttl 1h initial=warning", false, true, true},
-        {"agent:a", true, false, false},
+        {"agent:a", true, true, false},
         {"agent:a initial=critical", true, true, false},
-        {"agent:a initial=passing", false, false, false},
+        {"agent:a initial=passing", false, true, true},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         start_over();
