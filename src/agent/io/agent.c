@@ -128,6 +128,7 @@ static int start_sources(struct agent *a, struct err *e)
                                             .state_path = a->options.is_dry_run ? NULL : getenv("STATE_DIRECTORY"),
                                             .host_name = a->host_name,
                                             .script_refusal = a->checker.script_refusal,
+                                            .script_user = a->checker.script_user,
                                             .is_dry_run = a->options.is_dry_run};
     if (a->options.has_named_services && access(a->options.services, F_OK) != 0 && errno == ENOENT)
         log_event(LOG_LEVEL_WARN, "services_dir_missing", "path", a->options.services, "impact",

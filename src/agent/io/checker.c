@@ -11,6 +11,7 @@
 #include "base/io/clock.h"
 #include "base/io/timer.h"
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "control/health/io/prober.h"
 #include "platform/sys/random.h"
@@ -99,6 +100,7 @@ static int choose_script_user(struct checker *c, const struct agent_options *o, 
     }
     if (pw == NULL)
         return err_set(e, ERR_BADARG, "--script-user: unknown user \"%.64s\"", o->script_user);
+    CSTR_COPY(c->script_user, pw->pw_name);
     if (!is_root && pw->pw_uid == geteuid())
         return 0;
     if (!is_root)

@@ -18,9 +18,10 @@ struct checker {
     struct prober *prober;
     struct guard guard;
     ev_timer timer;
-    struct program script;      /* what all scripts have in common */
-    const char *script_refusal; /* why scripts cannot run, or NULL */
-    char token_file[PATH_MAX];  /* The owner keeps it current; "" if there is none. */
+    struct program script;            /* what all scripts have in common */
+    const char *script_refusal;       /* why scripts cannot run, or NULL */
+    char script_user[LOGIN_NAME_MAX]; /* empty if scripts cannot run */
+    char token_file[PATH_MAX];        /* The owner keeps it current; "" if there is none. */
     const char *private_paths[CHECKER_FIXED_PATHS + CONFIG_LIST_MAX + 1];
     uint64_t warned_ms;
 };

@@ -228,6 +228,9 @@ static int load(struct directory *d, struct agent_file *file, const char *dir, c
     if (rc == 0) {
         set_refused(file, (struct service_file){.n = 0});
         log_warnings(&warnings);
+        if (d->options.is_dry_run && content.parts.has_commands)
+            log_event(LOG_LEVEL_INFO, "script_user", "file", f->name, "user", d->options.script_user, "advice",
+                      "try the file's scripts as this user; [agent] script_user selects another", NULL);
         service_file_fini(&file->content);
         file->content = content;
         file->text_hash = hash;

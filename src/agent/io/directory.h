@@ -14,6 +14,7 @@ struct directory_options { /* The strings are borrowed. */
     const char *state_path; /* a private directory for the last valid contents of the files, or NULL */
     const char *host_name;
     const char *script_refusal; /* why the agent cannot run scripts, or NULL if it can */
+    const char *script_user;    /* A dry run names it for each file with a script. */
     bool is_dry_run;            /* An HCL file without a JSON file of the same name is an error, not a warning. */
 };
 

@@ -316,3 +316,14 @@ def test_dry_run_fails_until_an_hcl_file_is_converted(server, tmp_path, files):
     assert done.returncode == 1 and "web.hcl: HCL is not supported" in done.stderr
     put(files, "web.json", WEB)
     assert dry_run(s, tmp_path, "--services", files).returncode == 0
+
+
+def test_dry_run_names_the_user_of_each_file_with_a_script(server, tmp_path, files):
+    if os.geteuid() != 0:
+        pytest.skip("only root can run a script as another user")
+    s = server()
+    put(files, "web.json", WEB)
+    put(files, "db.json", {**WEB, "name": "db", "check": {"args": ["true"], "interval": "1s"}})
+    for user, options in ("nobody", []), ("daemon", ["--script-user", "daemon"]):
+        [line] = dry_run(s, tmp_path, *options).stderr.splitlines()
+        assert f"event=script_user file=db.json user={user} " in line
