@@ -244,16 +244,16 @@ static int store_first_check(struct decoder *d, const struct field_value *v, voi
     return 0;
 }
 
-/* Stores a named port in Consul's form, which is an object with "name" and "port" in a list. */
+/* Stores a named port in Consul's form, which is an object with "name", "port" and "default" in a list. */
 static int store_listed_port(struct decoder *d, struct field_value *v, struct definition *def)
 {
     struct listed_port {
-        struct field_value name, number;
+        struct field_value name, number, is_default;
     } port = {.name.text = NULL};
     static const struct field rows[] = {
         {"name", FIELD_STRING, .arg = offsetof(struct listed_port, name)},
         {"port", FIELD_NUMBER, .arg = offsetof(struct listed_port, number)},
-        {"default", .type = FIELD_IGNORED},
+        {"default", FIELD_FLAG, .arg = offsetof(struct listed_port, is_default)},
     };
     static const struct field_table table = {"a port", rows, FIELD_COUNT(rows)};
     if (json_is_object(v->pos.value)) {
@@ -264,7 +264,10 @@ static int store_listed_port(struct decoder *d, struct field_value *v, struct de
     if (port.name.text == NULL || port.number.text == NULL)
         return decoder_error(d, &v->pos, "expected an object such as {\"name\": \"http\", \"port\": 8080}");
     v->text = port.number.text;
-    return add_item(d, def, port.name.text, v);
+    int rc = add_item(d, def, port.name.text, v);
+    if (rc == 0 && port.is_default.text != NULL && def->default_port == NULL)
+        def->default_port = def->last[ATTRIBUTE_PORT];
+    return rc;
 }
 
 /* Stores one element of the list or the map of a repeatable attribute. */
@@ -490,5 +493,8 @@ int definition_decode(struct decoder *d, const struct json_pos *p, struct defini
     int rc = fields_decode(d, p, &definition_service_fields, def);
     if (rc != 0)
         return rc;
+    bool has_port = def->port.text != NULL && strcmp(def->port.text, "0") != 0;
+    if (!has_port && def->default_port != NULL)
+        def->port = (struct field_value){.pos = def->default_port->pos, .text = def->default_port->value};
     return add_warning_weight(d, def);
 }

@@ -398,6 +398,10 @@ static int read_service(struct decoder *d, const struct field_value *v, void *re
         return rc;
     if (def.port.text == NULL)
         def.port = (struct field_value){.pos = v->pos, .text = "0"};
+    if (strcmp(def.port.text, "0") == 0 && field_member(&v->pos, "socket_path") != NULL) {
+        json_pos_warn(&d->text, &v->pos, "this service is skipped, because it listens only on a Unix socket");
+        return 0;
+    }
     rc = add_consul_ids(reader, &def);
     if (rc != 0)
         return rc;

@@ -10,6 +10,7 @@
 
 #define TAGS_MAX        256
 #define META_MAX        128
+#define PORTS_MAX       64
 #define NUMBER_TEXT_MAX 24
 
 /* An instance spec under construction. `in` points into the JSON and the other members. */
@@ -17,6 +18,8 @@ struct consul_fields {
     struct spec_input in;
     const char *tags[TAGS_MAX];
     struct meta meta[META_MAX];
+    struct port_input ports[PORTS_MAX];
+    char port_numbers[PORTS_MAX][NUMBER_TEXT_MAX];
     char node_meta_keys[META_MAX][META_KEY_MAX + 1];
     char port[NUMBER_TEXT_MAX], weight[NUMBER_TEXT_MAX], warning_weight[NUMBER_TEXT_MAX];
     char id[INSTANCE_ID_MAX + 1], source[SOURCE_MAX + 1], output[CHECKS_REASON_MAX];
@@ -91,7 +94,7 @@ static const char *number_text(const json_t *object, const char *key, char out[N
 }
 
 /* As in Consul, a service whose address is empty or is its own name has the address of its node. */
-static void read_endpoint(const struct consul_entry *entry, const char *service, struct consul_fields *f)
+static void read_address(const struct consul_entry *entry, const char *service, struct consul_fields *f)
 {
     const char *node_address = consul_string(entry->node, "Address");
     f->in.address = consul_string(entry->service, "Address");
@@ -99,7 +102,25 @@ static void read_endpoint(const struct consul_entry *entry, const char *service,
         f->in.address = node_address;
     if (strcmp(f->in.address, node_address) != 0)
         add_meta(f, META_NODE_ADDRESS, node_address);
-    f->in.port = number_text(entry->service, "Port", f->port);
+}
+
+/* Since Consul 1.22, a service may have named "Ports" instead of a "Port", of which one is the default. */
+static void read_ports(const json_t *service, struct consul_fields *f)
+{
+    size_t i;
+    const json_t *port;
+    f->in.port = number_text(service, "Port", f->port);
+    json_array_foreach (json_object_get(service, "Ports"), i, port) {
+        if (strcmp(f->port, "0") == 0 && json_is_true(json_object_get(port, "Default")))
+            number_text(port, "Port", f->port);
+        const char *name = consul_string(port, "Name");
+        if (f->in.n_ports == PORTS_MAX || !port_name_is_valid(name)) {
+            f->warning = "some named ports are omitted, because they are too many or their names are invalid";
+            continue;
+        }
+        const char *number = number_text(port, "Port", f->port_numbers[f->in.n_ports]);
+        f->ports[f->in.n_ports++] = (struct port_input){.name = name, .number = number};
+    }
 }
 
 static void read_weights(const json_t *weights, struct consul_fields *f)
@@ -154,13 +175,17 @@ int consul_read(const void *arg, const struct etcd_kv *kv, struct import_instanc
     struct consul_fields f = {.in = {.author = AUTHOR_ADMIN, .node = ""}}; /* It belongs to no node of the cluster. */
     f.in.tags = f.tags;
     f.in.meta = f.meta;
+    f.in.ports = f.ports;
     f.in.id = instance_id_derive(kv->key, f.id);
     snprintf(f.source, sizeof(f.source), SOURCE_CONSUL "%s", node);
     f.in.source = f.source;
     add_meta(&f, META_ID, id);
     add_meta(&f, META_NODE, node);
     read_health(entry, id, &f);
-    read_endpoint(entry, service, &f);
+    read_address(entry, service, &f);
+    read_ports(entry->service, &f);
+    if (strcmp(f.port, "0") == 0 && consul_string(entry->service, "SocketPath")[0] != '\0')
+        return err_set(e, ERR_BADARG, "it listens only on a Unix socket");
     read_weights(json_object_get(entry->service, "Weights"), &f);
     read_tags(json_object_get(entry->service, "Tags"), &f);
     read_meta(entry, &f);

@@ -291,6 +291,12 @@ static bool fold_port_name(const char *in, char out[PORT_NAME_MAX + 1])
     return has_letter;
 }
 
+bool port_name_is_valid(const char *name)
+{
+    char folded[PORT_NAME_MAX + 1];
+    return fold_port_name(name, folded);
+}
+
 /* Validates a named port. Writes its lower-case name to `name`, and its number and protocol to `out`. */
 static int parse_port(const struct port_input *in, char name[PORT_NAME_MAX + 1], struct named_port *out, struct err *e)
 {

@@ -190,6 +190,7 @@ uint16_t spec_warning_weight(const struct instance_spec *d, uint16_t fallback);
 enum check_status spec_external_status(const struct instance_spec *d, size_t k);
 /* Returns the named port with this normalized name and protocol, which `d` owns, or NULL. */
 const struct named_port *spec_port(const struct instance_spec *d, const char *folded, bool is_udp);
+bool port_name_is_valid(const char *name); /* RFC 6335 section 5.1 */
 /* Like spec_port, for either protocol. TCP takes precedence. */
 const struct named_port *spec_any_port(const struct instance_spec *d, const char *folded);
 /* Formats Consul's default CheckID for the check at index `k` of `n`. Returns `out`. */

@@ -67,7 +67,8 @@ const struct api_type api_consul_types[] = {
     {"PortMap", "Maps a name to a port, such as 8080 or \"53/udp\".", .alias = "map of positive16 or string"},
     {"PortDefinition", .members = API_MEMBERS(
         {"Name", "string", NULL},
-        {"Port", "positive16", NULL})},
+        {"Port", "positive16", NULL},
+        {"Default", "optional boolean", "Makes this the port of a service that has no Port."})},
     {"TaggedAddressDefinition", .members = API_MEMBERS(
         {"Address", "optional string", NULL},
         {"Port", "optional uint16", NULL})},

@@ -1,5 +1,5 @@
 """Consul's configuration files load unchanged. `consul validate` of Consul 1.7.3 accepts those in consul/, except
-h2ping.json and socket.json, whose keys are newer."""
+h2ping.json, multiport.json and socket.json, whose keys are newer."""
 
 import json
 import os
@@ -26,6 +26,7 @@ EXPECTED = {
     "grpc": ({"orders": (50051, "grpcs://127.0.0.1:50051/orders.Orders")}, []),
     "h2ping": ({"edge": (8443, "tls://localhost:8443", "tcp://localhost:8080")}, ["only opens a connection"] * 2),
     "minimal": ({"batch": (0,)}, []),
+    "multiport": ({"billing": (8080, "tcp://localhost:8080")}, []),
     "native": ({"vault": (8200,)}, [IGNORED_CONNECT, '"token" is not supported']),
     "node-checks": ({"ftp": (21, "tcp://localhost:21")}, ["checks[0]: this node check", "checks[1]: this node check"]),
     "only-settings": ({}, []),
@@ -33,7 +34,7 @@ EXPECTED = {
               ['"kind" is not supported', '"proxy" is not supported', '"alias_service" is not supported']),
     "separate-check": ({}, ['this check is ignored: no file has a service with the ID "cache"']),
     "sidecar": ({"counting": (9003, "http://localhost:9003/health")}, [IGNORED_CONNECT]),
-    "socket": ({"php-fpm": (0,)}, ['"socket_path" is not supported']),
+    "socket": ({"uwsgi": (3031,)}, ['"socket_path" is not supported', "only on a Unix socket"]),
     "top-level-check": ({"redis": (6379, "tcp://localhost:6379")}, []),
     "ttl": ({"worker": (0, "ttl")}, ["automatic removal"]),
     "upstreams": ({"dashboard": (9002,)}, [IGNORED_CONNECT]),

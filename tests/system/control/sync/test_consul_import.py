@@ -105,11 +105,28 @@ def test_invalid_entries_are_skipped_and_reported_once(importer, consul):
     consul.add("we b", "10.0.0.1")
     consul.add("web", "/run/web.sock")
     consul.add("web", "10.0.0.2", 70000)
-    consul.add("web", "10.0.0.3")
+    consul.add("web", "", 0, SocketPath="/run/web.sock")
+    consul.add("web", "10.0.0.3", 0, SocketPath="")
     s = importer()
-    consul.add("web", "10.0.0.4")
+    consul.add("web", "10.0.0.4", SocketPath="/run/web.sock")
     wait_addresses(s, "web", ["10.0.0.3", "10.0.0.4"])
-    assert len(s.wait_log("import_skipped")) == 3 == metrics(s)["rollcall_consul_import_skipped_total"]
+    assert len(s.wait_log("import_skipped")) == 4 == metrics(s)["rollcall_consul_import_skipped_total"]
+    assert "only on a Unix socket" in s.log()
+
+
+@pytest.mark.parametrize("port, expected", [(0, "8080"), (81, "81")])
+def test_default_port_stands_in_for_a_missing_port(importer, consul, port, expected):
+    def srv_ports(name):
+        return [record.split()[2] for record in s.query_records(s.name(name), "SRV")]
+
+    ports = [{"Name": "grpc", "Port": 9090, "Default": False}, {"Name": "http", "Port": 8080, "Default": True}]
+    consul.add("imported", "10.0.0.1", port, Ports=[{"Name": "not_a_port_name", "Port": 1}, *ports])
+    s = importer()
+    assert register(s, "registered", Ports=ports, Port=port) == 200
+    for service in "imported", "registered":
+        assert srv_ports(service) == [expected]
+        assert srv_ports(f"_grpc._tcp.{service}") == ["9090"]
+    s.wait_log("some named ports are omitted")
 
 
 def test_clients_cannot_remove_or_forge_an_imported_instance(importer, consul):
