@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/text/cstr.h"
 #include "control/sync/import_private.h"
 
 #define ENTRIES_MAX     100000 /* Limits the nodes, and also the instances. */
@@ -13,10 +14,14 @@
 #define STEP_BYTES      (1 << 17) /* Bytes to parse in one call. */
 #define SKIP_SPEEDUP    32        /* How much faster an unchanged node is skipped than parsed. */
 
+#define REVISION_UNREADABLE 2 /* The revision of any other node is odd. */
+
 struct consul_source {
     struct import_range range;
     const struct publisher *publisher;
     struct buf previous, current; /* The revisions (int64_t) of the nodes in the last listing, sorted, and this one. */
+    /* Objects whose keys name the unreadable nodes of the last listing, and of this one. NULL if there are none. */
+    json_t *unreadable, *next_unreadable;
 };
 
 int consul_source_new(const struct import_sink *sink, const struct publisher *publisher, uint64_t seed,
@@ -39,12 +44,26 @@ void consul_source_free(struct consul_source *s)
     import_free(s->range.import);
     buf_fini(&s->previous);
     buf_fini(&s->current);
+    json_decref(s->unreadable);
+    json_decref(s->next_unreadable);
     free(s);
 }
 
 struct import *consul_source_import(const struct consul_source *s)
 {
     return s->range.import;
+}
+
+bool consul_source_has_unreadable(const struct consul_source *s)
+{
+    return json_object_size(s->unreadable) > 0;
+}
+
+bool consul_source_is_unreadable(const struct consul_source *s, const struct instance_spec *spec)
+{
+    if (s->unreadable == NULL || spec == NULL)
+        return false;
+    return json_object_get(s->unreadable, cstr_or_empty(spec_meta(spec, META_NODE))) != NULL;
 }
 
 static int compare_revisions(const void *a, const void *b)
@@ -97,29 +116,90 @@ static int put_services(struct consul_source *s, struct consul_entry *entry, int
     return 0;
 }
 
-/* Passes the services of a node to the importer. Returns 0 or ERR_NOMEM. */
-static int apply_node(struct consul_source *s, const char *text, size_t len, int64_t revision)
+/* Turns each NUL into U+FFFD. Jansson rejects a NUL in a key, and one in a value would cut it short, so that an ID
+ * could pass for another, or for the empty one of a node's checks. */
+static void replace_nuls(char *text)
+{
+    static const char nul[] = "\\u0000", replacement[] = "\\ufffd";
+    for (char *at = strchr(text, '\\'); at != NULL && at[1] != '\0'; at = strchr(at + 2, '\\'))
+        if (strncmp(at, nul, strlen(nul)) == 0)
+            memcpy(at, replacement, sizeof(replacement) - 1);
+}
+
+/* Parses the JSON value at the start of `text`. Consul writes a large number in a proxy's settings without an exponent,
+ * so all numbers are read as reals. Returns 0, ERR_FORMAT or ERR_NOMEM. */
+static int parse(const char *text, json_t **out)
 {
     json_error_t error = {.text = ""};
-    struct consul_entry entry = {.publisher = s->publisher, .worst_checks = json_object(), .udp_checks = json_object()};
-    entry.node = json_loadb(text, len, JSON_ALLOW_NUL, &error); /* The output of a check may contain any byte. */
-    int rc = 0;
-    if (entry.node == NULL && (error.text[0] == '\0' || json_error_code(&error) == json_error_out_of_memory)) {
+    *out = json_loads(text, JSON_DECODE_INT_AS_REAL | JSON_DECODE_ANY | JSON_DISABLE_EOF_CHECK, &error);
+    if (*out != NULL)
+        return 0;
+    bool lacks_memory = error.text[0] == '\0' || json_error_code(&error) == json_error_out_of_memory;
+    return lacks_memory ? ERR_NOMEM : ERR_FORMAT;
+}
+
+/* Records the name of a node that cannot be parsed. Consul writes it before anything that a service has supplied.
+ * Returns 0, ERR_NOMEM, or ERR_FORMAT if there is no name. */
+static int note_unreadable(struct consul_source *s, const char *text)
+{
+    static const char member[] = "\"Node\":";
+    const char *at = strstr(text, member);
+    json_t *value;
+    if (at == NULL)
+        return ERR_FORMAT;
+    int rc = parse(at + strlen(member), &value);
+    if (rc != 0)
+        return rc;
+    const char *name = json_string_value(value);
+    if (s->next_unreadable == NULL)
+        s->next_unreadable = json_object();
+    if (name == NULL)
+        rc = ERR_FORMAT;
+    else if (json_object_set_new(s->next_unreadable, name, json_null()) != 0)
         rc = ERR_NOMEM;
-    } else if (entry.node == NULL) {
-        import_report(s->range.import, "", "a node is not valid JSON");
-    } else if (consul_string(entry.node, "PeerName")[0] == '\0') { /* A peer's services have other DNS names. */
-        rc = consul_index_checks(&entry);
-        if (rc == 0)
-            rc = put_services(s, &entry, revision);
-    }
-    json_decref(entry.node);
+    else if (json_object_get(s->unreadable, name) == NULL)
+        import_report(s->range.import, name, "the node is not valid JSON, or is nested too deeply");
+    json_decref(value);
+    return rc;
+}
+
+/* Passes the services of a node to the importer. Returns 0 or ERR_NOMEM. */
+static int put_node(struct consul_source *s, json_t *node, int64_t revision)
+{
+    if (consul_string(node, "PeerName")[0] != '\0') /* A peer's services have other DNS names. */
+        return 0;
+    struct consul_entry entry = {
+        .publisher = s->publisher, .node = node, .worst_checks = json_object(), .udp_checks = json_object()};
+    int rc = consul_index_checks(&entry);
+    if (rc == 0)
+        rc = put_services(s, &entry, revision);
     json_decref(entry.worst_checks);
     json_decref(entry.udp_checks);
     return rc;
 }
 
-/* Ends a listing, and removes the keys that none of its nodes has. */
+/* Applies a node that is new or has changed. If it is unreadable, changes *revision so that no later listing skips it.
+ * Returns 0, ERR_NOMEM or ERR_FORMAT. */
+static int apply_node(struct consul_source *s, const char *original, size_t len, int64_t *revision)
+{
+    json_t *node;
+    char *text = strndup(original, len);
+    if (text == NULL)
+        return ERR_NOMEM;
+    replace_nuls(text);
+    int rc = parse(text, &node);
+    if (rc == 0) {
+        rc = put_node(s, node, *revision);
+    } else if (rc == ERR_FORMAT) {
+        *revision = REVISION_UNREADABLE;
+        rc = note_unreadable(s, text);
+    }
+    json_decref(node);
+    free(text);
+    return rc;
+}
+
+/* Ends a listing, and removes the keys that none of its nodes has. Those of an unreadable node stay. */
 static int finish(struct consul_source *s, struct err *e)
 {
     buf_fini(&s->previous);
@@ -127,10 +207,12 @@ static int finish(struct consul_source *s, struct err *e)
     s->current = (struct buf){0};
     if (s->previous.len > 0)
         qsort(s->previous.data, s->previous.len / sizeof(int64_t), sizeof(int64_t), compare_revisions);
-    bool has_service = false;
+    json_decref(s->unreadable);
+    s->unreadable = json_incref(s->next_unreadable);
+    bool has_service = consul_source_has_unreadable(s);
     s->range.generation++;
     MAP_FOR_EACH (struct import_key, k, &s->range.import->keys, node) {
-        if (has_revision(&s->previous, k->mod_revision)) {
+        if (has_revision(&s->previous, k->mod_revision) || consul_source_is_unreadable(s, k->instance.spec)) {
             k->generation = s->range.generation;
             has_service = true;
         }
@@ -155,8 +237,11 @@ static int apply_nodes(struct consul_source *s, const char *listing, size_t len,
             return err_set(e, ERR_FORMAT, "the response is not a list of nodes, or a node is too large");
         int64_t revision = (int64_t)(hash_bytes(node, node_len, s->range.import->options.seed) | 1);
         bool is_unchanged = has_revision(&s->previous, revision);
+        int rc = is_unchanged ? 0 : apply_node(s, node, node_len, &revision);
         buf_append(&s->current, &revision, sizeof(revision));
-        if (s->current.failed || (!is_unchanged && apply_node(s, node, node_len, revision) != 0))
+        if (rc == ERR_FORMAT)
+            return err_set(e, rc, "the response has a node without a readable name");
+        if (rc != 0 || s->current.failed)
             return err_set_code(e, ERR_NOMEM);
         if (s->current.len > ENTRIES_MAX * sizeof(revision) || s->range.n_keys > ENTRIES_MAX) {
             s->range.generation++;
@@ -178,6 +263,8 @@ int consul_source_apply(struct consul_source *s, const char *listing, size_t len
             s->current.failed) /* The keys have a mix of two listings, so no node can be skipped. */
             buf_reset(&s->previous);
         buf_reset(&s->current);
+        json_decref(s->next_unreadable);
+        s->next_unreadable = NULL;
         *at = 1;
     }
     return apply_nodes(s, listing, len, at, e);

@@ -25,6 +25,10 @@ struct import *consul_source_import(const struct consul_source *s);
 /* Applies the next few milliseconds' worth of a listing, from the offset *at, which starts at 0. Returns ERR_MORE if it
  * must be called again, 0 once the listing is applied, or another error. */
 int consul_source_apply(struct consul_source *s, const char *listing, size_t len, size_t *at, struct err *e) MUST_CHECK;
+/* Returns whether some nodes of the last complete listing could not be parsed. Their keys stay as they were. */
+bool consul_source_has_unreadable(const struct consul_source *s);
+/* Returns whether an imported instance belongs to such a node. `spec` may be NULL. */
+bool consul_source_is_unreadable(const struct consul_source *s, const struct instance_spec *spec);
 
 /* One service of a node in a listing. */
 struct consul_entry {

@@ -89,7 +89,7 @@ static void read_health(const struct consul_entry *entry, const char *id, struct
 
 static const char *number_text(const json_t *object, const char *key, char out[NUMBER_TEXT_MAX])
 {
-    snprintf(out, NUMBER_TEXT_MAX, "%lld", (long long)json_integer_value(json_object_get(object, key)));
+    snprintf(out, NUMBER_TEXT_MAX, "%g", json_number_value(json_object_get(object, key)));
     return out;
 }
 
@@ -125,7 +125,7 @@ static void read_ports(const json_t *service, struct consul_fields *f)
 
 static void read_weights(const json_t *weights, struct consul_fields *f)
 {
-    if (json_integer_value(json_object_get(weights, "Passing")) == 0)
+    if (json_number_value(json_object_get(weights, "Passing")) == 0)
         return;
     f->in.weight = number_text(weights, "Passing", f->weight);
     number_text(weights, "Warning", f->warning_weight);

@@ -2,7 +2,8 @@
  * and port of one of ours. It is registered only until ours has a verdict, and lends ours its tags.
  *
  * While the listing is not current, no instance is added. After STALL_MS, the healthy ones become silent, so that the
- * rules of model/registry/lease/silence.c decide how long they stay. */
+ * rules of model/registry/lease/silence.c decide how long they stay. If only some of Consul's nodes are unreadable,
+ * that applies only to their instances. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "control/sync/io/consul_module.h"
@@ -29,7 +30,7 @@
 
 enum consul_state {
     CONSUL_OFF,
-    CONSUL_UNKNOWN, /* There is no listing yet, or the latest request has failed. */
+    CONSUL_UNKNOWN, /* There is no listing yet, or the latest request has failed in whole or in part. */
     CONSUL_CURRENT,
     CONSUL_STALLED,
 };
@@ -47,6 +48,7 @@ struct consul_import {
     struct consul_watch *watch;
     enum consul_state state;
     bool has_listing;     /* A complete one has been applied. */
+    bool is_partial;      /* The latest one was applied, except for its unreadable nodes. */
     bool has_changes;     /* The borrowed tags must be reviewed. */
     bool has_new_cause;   /* `error` has changed since the last self-check. */
     bool is_announced;    /* This node has told the others that it reads Consul. */
@@ -168,10 +170,18 @@ static struct instance_spec *outage_spec(struct consul_import *m, const struct i
     return spec_ref(i->spec);
 }
 
+/* Returns whether the state of an imported instance in Consul is unknown. `spec` may be NULL. */
+static bool is_out_of_date(const struct consul_import *m, const struct instance_spec *spec)
+{
+    if (m->state == CONSUL_OFF || m->state == CONSUL_CURRENT)
+        return false;
+    return !m->is_partial || consul_source_is_unreadable(m->source, spec);
+}
+
 static void amend(void *arg, const char *service, const struct instance *existing, struct instance_spec **desired)
 {
     struct consul_import *m = arg;
-    if (m->state == CONSUL_UNKNOWN || m->state == CONSUL_STALLED) {
+    if (is_out_of_date(m, existing != NULL ? existing->spec : *desired)) {
         spec_unref(*desired);
         *desired = existing != NULL ? outage_spec(m, existing) : NULL;
     }
@@ -295,18 +305,27 @@ static void on_failure(struct consul_import *m, const char *cause)
 static void on_done(void *arg, const char *error)
 {
     struct consul_import *m = arg;
+    bool was_partial = m->is_partial;
+    m->is_partial = error == NULL && consul_source_has_unreadable(m->source);
+    if (m->is_partial || was_partial) /* Other nodes may be affected now, without a change of the state. */
+        reconciler_retry(&m->reconciler);
     on_wake(m);
     if (error != NULL) {
         on_failure(m, error);
         return;
     }
-    if (m->state != CONSUL_CURRENT)
-        log_event(LOG_LEVEL_INFO, m->error[0] != '\0' ? "import_resumed" : "imported", "source", "consul", NULL);
-    m->error[0] = '\0';
     m->has_listing = true;
     if (m->has_changes)
         registry_set_tag_lender(m->registry, lend_tags, m, m->deps.time->now_ms);
     m->has_changes = false;
+    if (m->is_partial) {
+        on_failure(m, "some of Consul's nodes are unreadable, and import_skipped in the log names them; the others are "
+                      "still imported");
+        return;
+    }
+    if (m->state != CONSUL_CURRENT)
+        log_event(LOG_LEVEL_INFO, m->error[0] != '\0' ? "import_resumed" : "imported", "source", "consul", NULL);
+    m->error[0] = '\0';
     set_state(m, CONSUL_CURRENT);
 }
 
@@ -350,7 +369,7 @@ static int follow(struct consul_import *m, const struct module_settings *setting
         buf_fini(&m->digest);
         if (m->deps.nodes != NULL)
             digest_write(settings->config, settings->config, &m->digest);
-        m->has_listing = m->has_changes = false;
+        m->has_listing = m->is_partial = m->has_changes = false;
         m->error[0] = '\0';
         return 0;
     }
@@ -455,7 +474,8 @@ static void finish_startup_if_due(struct consul_import *m)
 {
     bool is_reconciled = m->reconciler.is_active && list_is_empty(&m->reconciler.pending);
     bool is_imported = m->has_listing && is_reconciled && core_is_idle(m->deps.core);
-    if (!is_imported && m->error[0] == '\0' && m->deps.time->mono_ms < m->startup_ms)
+    bool has_failed = m->error[0] != '\0' && !m->is_partial;
+    if (!is_imported && !has_failed && m->deps.time->mono_ms < m->startup_ms)
         return;
     m->startup_ms = 0;
     m->deps.daemon.emit(m->deps.daemon.arg, MODULE_SYNCED);

@@ -129,6 +129,34 @@ def test_default_port_stands_in_for_a_missing_port(importer, consul, port, expec
     s.wait_log("some named ports are omitted")
 
 
+def test_odd_entry_affects_no_other_on_its_node(importer, consul):
+    consul.add("web", "10.0.0.1")
+    s = importer()
+    for name, members, expected in (
+            ("number", {"Proxy": {"Config": {"limit": 10**19}}}, ["10.0.0.2"]),
+            ("key", {"Proxy": {"Config": {"a\0b": 1}}}, ["10.0.0.2"]),
+            ("id", {"id": "\0x", "status": "critical"}, []),
+            ("port", {"port": 10**19}, []),
+            ("web\0x", {}, [])):
+        consul.add(name, "10.0.0.2", **members)
+        catch_up(s, consul)
+        assert addresses(s, "web") == ["10.0.0.1"], name
+        assert addresses(s, name.replace("\0", "")) == expected
+    assert len(s.wait_log("import_skipped")) == 2 and not stall_reason(s)
+
+
+def test_unreadable_node_keeps_its_instances(importer, consul):
+    consul.add("web", "10.0.0.1")
+    consul.add("web", "10.0.0.2", node="app2")
+    s = importer()
+    nested = b"[" * 3000 + b"]" * 3000  # Consul accepts this depth.
+    others = json.dumps([consul.nodes["server"]]).encode()
+    consul.fail(200, {}, b'[{"Node": "app1", "Services": [{"Proxy": %s}]}, %s' % (nested, others[1:]))
+    wait_addresses(s, "web", ["10.0.0.1"])
+    assert "nodes are unreadable" in s.cli("doctor", check=False).stdout
+    assert "key=app1" in s.wait_log("import_skipped")[0]
+
+
 def test_clients_cannot_remove_or_forge_an_imported_instance(importer, consul):
     consul.add("web", "10.0.0.1")
     s = importer()
@@ -323,7 +351,7 @@ def test_bad_responses_remove_nothing(importer, consul, tmp_path):
             ((200, {}, server_only[:-1]), "not a list"),
             ((302, {"Location": consul.url + "/elsewhere"}, b""), "status 302"),
             ((200, {}, b'[{"a":' + b"[" * 1000000), "node is too large"),
-            ((200, {}, b'[{"Node": "a", "Services": 1}, {"a": tru}]'), "lists no service"),
+            ((200, {}, b'[{"Node": "a", "Services": 1}, {"a": tru}]'), "without a readable name"),
             ((200, {}, b"[" + b" " * (65 << 20)), "response is too large")):
         consul.fail(*reply)
         wait_until(lambda r=reason: r in stall_reason(s), what=reason)

@@ -568,6 +568,8 @@ static void bad_response_is_explained_and_removes_nothing(void **state)
         {200, "", "[[]]", "not a list of nodes, or"},
         {200, "", "[{'a':'}]", "not a list of nodes, or"},
         {200, "", "[" NODE(WEB(1, ",'Port':81"), ""), "not a list of nodes, or"},
+        {200, "", "[{'a':tru}," NODE(WEB(1, ""), "") "]", "without a readable name"},
+        {200, "", "[{'Node':1,'a':tru}]", "without a readable name"},
         {200, "", "[]", "lists no service"},
         {200, "", "[" NODE(WEB(1, ""), ",'PeerName':'other'") "]", "lists no service"},
     };
@@ -592,12 +594,11 @@ static void bad_response_is_explained_and_removes_nothing(void **state)
 static void node_is_delimited_by_its_structure(void **state)
 {
     start(IMPORT);
-    list("[ \r\n{'broken':tru},\t" NODE(WEB(1, ""), ",'Output':'}]\\'\\u0000\\\\'") " ]");
+    list("[ \r\n{},\t" NODE(WEB(1, ""), ",'Output':'}]\\'\\u0000\\\\'") " ]");
     assert_non_null(imported(1));
-    expect_log("import_skipped; imported; ");
-    list("[{'broken':tru}," NODE(WEB(2, ""), "") "]");
-    assert_null(imported(1));
-    expect_log("");
+    expect_log("imported; ");
+    list(LIST(WEB(1, ",'Meta':{'k':'\\\\u0000\\u0000'}"), ""));
+    assert_string_equal(spec_meta(imported(1)->spec, "k"), "\\u0000\ufffd");
 }
 
 static void only_the_nodes_of_the_latest_complete_listing_count(void **state)
@@ -633,7 +634,7 @@ static void node_that_cannot_be_parsed_for_lack_of_memory_fails_the_listing(void
 static void listing_is_limited(void **state)
 {
     start(IMPORT);
-    list_many("[" NODE(WEB(1, ""), "") ",{},{", ",", 499998, "}]");
+    list_many("[" NODE(WEB(1, ""), "") ",{},{'a':[", "0,", 499997, "0]}]");
     assert_string_equal(info("stalled"), "");
     list_many("[" NODE(WEB(1, ""), ""), ",{}", 99999, "]");
     assert_string_equal(info("stalled"), "");
@@ -932,6 +933,36 @@ static void healthy_instances_turn_silent_after_six_seconds(void **state)
     assert_string_equal(alert_reason(), "");
 }
 
+static void unreadable_node_stalls_only_its_own_instances(void **state)
+{
+#define APP2(services) ",{'Node':'app2','Services':[" services "]}]"
+    static const char readable[] =
+        "[" NODE(WEB(1, "") "," WEB(2, ",'Tags':['a']"), "") APP2(WEB(3, ",'Service':'old'"));
+    static const char unreadable[] = "[" NODE("tru", "") APP2(WEB(4, ",'Service':'new'"));
+    char id[INSTANCE_ID_MAX + 1];
+    start(IMPORT);
+    register_ours("x", "10.0.0.2", NULL);
+    list(readable);
+    list(unreadable);
+    list(unreadable);
+    expect_log("imported; import_skipped; import_stalled; ");
+    assert_false(imported(1)->is_silent);
+    assert_null(registry_find(f.dns.registry, "old", instance_id_derive("app2/w3", id)));
+    run(6000);
+    assert_non_null(strstr(alert_reason(), "nodes are unreadable"));
+    assert_true(imported(1)->is_silent);
+    assert_false(registry_find(f.dns.registry, "new", instance_id_derive("app2/w4", id))->is_silent);
+    assert_string_equal(borrowed_tags(), "a");
+
+    stop();
+    start(IMPORT);
+    list(unreadable);
+    assert_non_null(imported(1));
+    list(readable);
+    assert_false(imported(1)->is_silent);
+    assert_string_equal(alert_reason(), "");
+}
+
 static void short_outage_writes_nothing(void **state)
 {
     join("z");
@@ -1110,6 +1141,7 @@ int main(void)
         TEST(restart_keeps_instances_and_tags_until_there_is_a_listing),
         TEST(removing_the_option_ends_the_import_and_its_alert),
         TEST(healthy_instances_turn_silent_after_six_seconds),
+        TEST(unreadable_node_stalls_only_its_own_instances),
         TEST(short_outage_writes_nothing),
         TEST(import_recovers_from_a_lack_of_memory),
         TEST(start_and_reload_report_a_lack_of_memory),
