@@ -493,10 +493,18 @@ static void check_stall(struct doctor *d, const char *row, const char *subject, 
     doctor_report(d, DOCTOR_WARNING, "%s is stalled: %s", subject, cause);
 }
 
-void doctor_consul(struct doctor *d)
+static void check_filtered_import(struct doctor *d)
 {
-    check_stall(d, "consul_import_stalled", "the import of services from Consul",
-                "Check Consul and the options in [consul]. If the migration is complete, remove [consul] import.\n");
+    char is_filtered[8];
+    doctor_info(d, "consul_import_filtered", is_filtered, sizeof(is_filtered));
+    if (strcmp(is_filtered, "1") != 0)
+        return;
+    buf_puts(&d->advice, "Let the token in [consul] token_file read all nodes and services.\n");
+    doctor_report(d, DOCTOR_WARNING, "Consul's ACLs hide nodes or services from the import, so these are not served");
+}
+
+static void check_id_conflict(struct doctor *d)
+{
     char conflict[ERR_TEXT_MAX];
     doctor_info(d, "consul_id_conflict", conflict, sizeof(conflict));
     if (conflict[0] == '\0')
@@ -505,6 +513,14 @@ void doctor_consul(struct doctor *d)
     buf_puts(&d->advice, "# Use no instead if the clients are containers that are meant to share one agent.\n"
                          "[http]\nagent_per_host = yes\n");
     doctor_report(d, DOCTOR_WARNING, "Consul clients on two hosts contend for an ID: %s", conflict);
+}
+
+void doctor_consul(struct doctor *d)
+{
+    check_stall(d, "consul_import_stalled", "the import of services from Consul",
+                "Check Consul and the options in [consul]. If the migration is complete, remove [consul] import.\n");
+    check_filtered_import(d);
+    check_id_conflict(d);
 }
 
 void doctor_etcd(struct doctor *d)

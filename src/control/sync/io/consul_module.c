@@ -49,6 +49,7 @@ struct consul_import {
     enum consul_state state;
     bool has_listing;     /* A complete one has been applied. */
     bool is_partial;      /* The latest one was applied, except for its unreadable nodes. */
+    bool is_filtered;     /* Consul's ACLs have hidden a part of the last one. */
     bool has_changes;     /* The borrowed tags must be reviewed. */
     bool has_new_cause;   /* `error` has changed since the last self-check. */
     bool is_announced;    /* This node has told the others that it reads Consul. */
@@ -302,6 +303,15 @@ static void on_failure(struct consul_import *m, const char *cause)
     m->has_new_cause = true;
 }
 
+static void set_filtered(struct consul_import *m, bool is_filtered)
+{
+    if (is_filtered && !m->is_filtered)
+        log_event(LOG_LEVEL_WARN, "import_filtered", "source", "consul", "reason",
+                  "the token may not read all nodes and services", "impact", "the hidden services are not served",
+                  NULL);
+    m->is_filtered = is_filtered;
+}
+
 static void on_done(void *arg, const char *error)
 {
     struct consul_import *m = arg;
@@ -315,6 +325,7 @@ static void on_done(void *arg, const char *error)
         return;
     }
     m->has_listing = true;
+    set_filtered(m, consul_watch_is_filtered(m->watch));
     if (m->has_changes)
         registry_set_tag_lender(m->registry, lend_tags, m, m->deps.time->now_ms);
     m->has_changes = false;
@@ -369,7 +380,7 @@ static int follow(struct consul_import *m, const struct module_settings *setting
         buf_fini(&m->digest);
         if (m->deps.nodes != NULL)
             digest_write(settings->config, settings->config, &m->digest);
-        m->has_listing = m->is_partial = m->has_changes = false;
+        m->has_listing = m->is_partial = m->is_filtered = m->has_changes = false;
         m->error[0] = '\0';
         return 0;
     }
@@ -529,7 +540,7 @@ static void status(const void *self, struct module_status *out)
 
 struct consul_values {
     struct import_counts counts;
-    bool is_failing;
+    bool is_failing, is_filtered;
     const char *error;
 };
 
@@ -541,6 +552,8 @@ static const struct metric rows[] = {
      "Consul's instances that could not be served completely.", AT(counts.skipped)},
     {"consul_import_failing", "rollcall_consul_import_failing", "1 while Consul cannot be read, otherwise 0.",
      AT(is_failing)},
+    {"consul_import_filtered", "rollcall_consul_import_filtered",
+     "1 while Consul's ACLs hide nodes or services from the import, otherwise 0.", AT(is_filtered)},
     {"consul_import_stalled", NULL, "Reason why no node can read Consul, or empty.", AT(error)},
 };
 const struct metric_table consul_metrics = METRIC_TABLE(INFO_IMPORT, rows);
@@ -548,7 +561,9 @@ const struct metric_table consul_metrics = METRIC_TABLE(INFO_IMPORT, rows);
 static void collect(const void *self, struct metric_sink *sink)
 {
     const struct consul_import *m = self;
-    struct consul_values v = {.is_failing = m->error[0] != '\0', .error = another_node_reads(m) ? "" : m->error};
+    struct consul_values v = {.is_failing = m->error[0] != '\0',
+                              .is_filtered = m->is_filtered,
+                              .error = another_node_reads(m) ? "" : m->error};
     if (m->source != NULL)
         import_counts(m->reconciler.import, &v.counts);
     metrics_emit(sink, &consul_metrics, &v);

@@ -32,7 +32,7 @@ struct consul_watch {
     struct curl_slist *headers;
     ev_timer timer;
     bool is_requesting, is_applying;
-    bool lacks_leader;
+    bool lacks_leader, is_filtered;
     uint64_t index; /* Of the latest response, or 0 to get a response at once. */
     struct buf listing;
     size_t n_applied; /* Bytes of the listing. */
@@ -56,6 +56,7 @@ static void request(struct consul_watch *w)
     snprintf(url, sizeof(url), "%s" QUERY "%" PRIu64, w->url, w->index);
     w->index = 0;
     w->lacks_leader = false;
+    w->is_filtered = false;
     if (curl_easy_setopt(w->easy, CURLOPT_URL, url) == CURLE_OK && curl_loop_add(w->transfers, w->easy) == 0)
         w->is_requesting = true;
     else
@@ -88,6 +89,8 @@ static size_t on_header(char *data, size_t size, size_t len, void *arg)
         w->index = number_or(value, UINT64_MAX, 0);
     else if (strcasecmp(name, "X-Consul-KnownLeader") == 0)
         w->lacks_leader = strcmp(value, "false") == 0;
+    else if (strcasecmp(name, "X-Consul-Results-Filtered-By-ACLs") == 0)
+        w->is_filtered = strcmp(value, "true") == 0;
     return len;
 }
 
@@ -178,6 +181,11 @@ int consul_watch_new(const struct consul_watch_options *o, struct consul_watch *
     ev_timer_start(o->loop, &w->timer);
     *out = w;
     return 0;
+}
+
+bool consul_watch_is_filtered(const struct consul_watch *w)
+{
+    return w->is_filtered;
 }
 
 void consul_watch_free(struct consul_watch *w)

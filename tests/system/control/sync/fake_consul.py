@@ -11,6 +11,7 @@ class FakeConsul:
 
     def __init__(self, context=None):
         self.nodes, self.index, self.reply, self.requests = {}, 1, None, []
+        self.headers = {}  # of every listing
         self.changed = threading.Condition()
         self.add("consul", "10.9.9.9", 0, node="server")
         fake = self
@@ -41,7 +42,8 @@ class FakeConsul:
     def respond(self, index):
         with self.changed:
             self.changed.wait_for(lambda: self.index > index, 5)
-            return self.reply or (200, {"X-Consul-Index": self.index}, json.dumps(list(self.nodes.values())).encode())
+            headers = {"X-Consul-Index": self.index, **self.headers}
+            return self.reply or (200, headers, json.dumps(list(self.nodes.values())).encode())
 
     def _publish(self):
         self.index += 1

@@ -362,6 +362,17 @@ def test_bad_responses_remove_nothing(importer, consul, tmp_path):
     assert TOKEN not in s.log() + s.cli("status").stdout + s.cli("config", "show", check=False).stdout
 
 
+def test_services_that_acls_hide_cause_a_warning(importer, consul):
+    s = importer()
+    for is_filtered in False, True, True, False:
+        consul.headers = {"X-Consul-Results-Filtered-By-Acls": "true"} if is_filtered else {}
+        catch_up(s, consul)
+        wait_until(lambda f=is_filtered: metrics(s)["rollcall_consul_import_filtered"] == f)
+        assert ("ACLs hide" in s.cli("doctor", check=False).stdout) == is_filtered
+    [line] = s.wait_log("import_filtered")
+    assert "level=warn" in line
+
+
 def test_import_may_be_a_shared_setting(server, consul):
     s = server(options=SQLITE)
     s.cli("config", "apply", "-", stdin=f"[consul]\nimport = {consul.url}\n")
