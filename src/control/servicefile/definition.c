@@ -222,28 +222,6 @@ static int store_check(struct decoder *d, const struct field_value *v, void *tar
     return rc;
 }
 
-/* Stores the "check" field in front of all other checks, unless it is a blank object. Consul numbers "check" before
- * "checks" whatever their order, and clients derive check IDs from those numbers. */
-static int store_first_check(struct decoder *d, const struct field_value *v, void *target)
-{
-    struct definition *def = target;
-    if (json_is_object(v->pos.value) && field_is_blank(&v->pos))
-        return 0;
-    /* Start a new list with this check, and then append the earlier list to it. */
-    struct definition_item *first = def->first[ATTRIBUTE_CHECK];
-    struct definition_item *last = def->last[ATTRIBUTE_CHECK];
-    def->first[ATTRIBUTE_CHECK] = NULL;
-    int rc = store_check(d, v, def);
-    if (rc != 0 || first == NULL)
-        return rc;
-    if (def->first[ATTRIBUTE_CHECK] == NULL) /* The check was skipped. */
-        def->first[ATTRIBUTE_CHECK] = first;
-    else
-        def->last[ATTRIBUTE_CHECK]->next = first;
-    def->last[ATTRIBUTE_CHECK] = last;
-    return 0;
-}
-
 /* Stores a named port in Consul's form, which is an object with "name", "port" and "default" in a list. */
 static int store_listed_port(struct decoder *d, struct field_value *v, struct definition *def)
 {
@@ -315,6 +293,9 @@ static bool is_container_for(enum attribute_id id, const json_t *value)
 /* Stores each element of the JSON list or map of the repeatable attribute v->field->arg in the definition `target`. */
 static int store_many(struct decoder *d, const struct field_value *v, void *target)
 {
+    bool is_single_check = v->field->arg == ATTRIBUTE_CHECK && json_is_object(v->pos.value);
+    if (is_single_check && !d->is_lenient) /* Consul's files may omit the list. */
+        return store_check(d, v, target);
     if (!is_container_for((enum attribute_id)v->field->arg, v->pos.value))
         return container_error(d, v);
     struct json_pos_iter elements = json_pos_iter(&v->pos);
@@ -323,6 +304,29 @@ static int store_many(struct decoder *d, const struct field_value *v, void *targ
         if (rc != 0)
             return rc;
     }
+    return 0;
+}
+
+/* Stores the "check" field in front of all other checks, unless it is a blank object. Consul numbers "check" before
+ * "checks" whatever their order, and clients derive check IDs from those numbers. */
+static int store_first_check(struct decoder *d, const struct field_value *v, void *target)
+{
+    struct definition *def = target;
+    if (json_is_object(v->pos.value) && field_is_blank(&v->pos))
+        return 0;
+    /* Start a new list with this check, and then append the earlier list to it. */
+    struct definition_item *first = def->first[ATTRIBUTE_CHECK];
+    struct definition_item *last = def->last[ATTRIBUTE_CHECK];
+    def->first[ATTRIBUTE_CHECK] = NULL;
+    bool is_repeated_block = !d->is_lenient && json_array_size(v->pos.value) > 1;
+    int rc = is_repeated_block ? store_many(d, v, def) : store_check(d, v, def);
+    if (rc != 0 || first == NULL)
+        return rc;
+    if (def->first[ATTRIBUTE_CHECK] == NULL) /* The check was skipped. */
+        def->first[ATTRIBUTE_CHECK] = first;
+    else
+        def->last[ATTRIBUTE_CHECK]->next = first;
+    def->last[ATTRIBUTE_CHECK] = last;
     return 0;
 }
 

@@ -382,6 +382,17 @@ static int validate_name(struct decoder *d, const struct json_pos *p, const char
     return 0;
 }
 
+/* Consul serves the host's address for a service whose address is its own name. A file cannot do the same, because
+ * under another domain that name is a working alias. */
+static void warn_of_own_name(struct decoder *d, const struct definition *def)
+{
+    char own_name[SERVICE_NAME_MAX + sizeof(".service.consul")];
+    snprintf(own_name, sizeof(own_name), "%s.service.consul", def->name.text);
+    if (cstr_equal(def->address.text, own_name))
+        json_pos_warn(&d->text, &def->address.pos,
+                      "this is the service's own name in Consul; remove the key to serve this host's address");
+}
+
 /* Reads one of Consul's service definitions, and adds it to the file as an instance. Its port defaults to 0. */
 static int read_service(struct decoder *d, const struct field_value *v, void *reader)
 {
@@ -402,6 +413,7 @@ static int read_service(struct decoder *d, const struct field_value *v, void *re
         json_pos_warn(&d->text, &v->pos, "this service is skipped, because it listens only on a Unix socket");
         return 0;
     }
+    warn_of_own_name(d, &def);
     rc = add_consul_ids(reader, &def);
     if (rc != 0)
         return rc;
@@ -467,6 +479,8 @@ static int read_named(struct decoder *d, const struct json_pos *p, struct servic
 static int read_services(struct decoder *d, const struct field_value *v, void *reader)
 {
     bool is_map = json_is_object(v->pos.value);
+    if (json_is_string(field_member(&v->pos, "name"))) /* Consul also accepts a single definition. */
+        return read_service(d, v, reader);
     if (!is_map && !json_is_array(v->pos.value))
         return decoder_error(d, &v->pos, "expected a list of services, or {\"NAME\": [instances]}");
     struct json_pos_iter services = json_pos_iter(&v->pos);
@@ -482,10 +496,10 @@ static int read_services(struct decoder *d, const struct field_value *v, void *r
     return 0;
 }
 
-/* Reads "service". Converters from HCL write that block as a list of one, which Consul accepts. */
+/* Reads "service". Converters from HCL write a list, with one element for each block. */
 static int read_service_block(struct decoder *d, const struct field_value *v, void *reader)
 {
-    if (json_array_size(v->pos.value) == 1)
+    if (json_array_size(v->pos.value) > 0)
         return read_services(d, v, reader);
     return read_service(d, v, reader);
 }
@@ -677,11 +691,17 @@ static int keep_text(struct service_reader *r, size_t len)
 /* Returns 0 after a warning, or ERR_BADARG. Consul's directory usually has consul.hcl, without any service. */
 static int report_hcl(const struct service_file_options *o, struct buf *warnings, struct err *e)
 {
+    enum { STEM_MAX = 40 }; /* A longer name would truncate the command. */
+    const char *slash = strrchr(o->label, '/');
+    const char *name = slash != NULL ? slash + 1 : o->label;
+    size_t stem_len = strlen(name) - strlen(".hcl");
+    char stem[STEM_MAX + 1] = "FILE";
+    if (stem_len <= STEM_MAX)
+        CSTR_COPY_N(stem, name, stem_len);
     struct err problem;
     err_set(&problem, ERR_BADARG,
-            "%.100s: HCL is not supported, so this file registers nothing; rewrite any services in it as JSON "
-            "(see rollcall-services(5))",
-            o->label);
+            "%.64s: HCL is not supported, so this file registers nothing; convert it with: hcl2json %s.hcl >%s.json",
+            name, stem, stem);
     if (o->rejects_hcl)
         return err_set(e, ERR_BADARG, "%s", problem.text);
     if (warnings != NULL)

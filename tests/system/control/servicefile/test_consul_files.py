@@ -7,8 +7,11 @@ import re
 import shutil
 import subprocess
 
+import pytest
+
 from http_client import http_request
 from source_tree import source_path
+from tools import Tool
 from waiting import TIMEOUT_S
 
 FILES = source_path("tests/system/control/servicefile/consul")
@@ -30,6 +33,7 @@ EXPECTED = {
     "native": ({"vault": (8200,)}, [IGNORED_CONNECT, '"token" is not supported']),
     "node-checks": ({"ftp": (21, "tcp://localhost:21")}, ["checks[0]: this node check", "checks[1]: this node check"]),
     "only-settings": ({}, []),
+    "own-name": ({"portal": (443,)}, ["the service's own name"]),
     "proxy": ({"cart": (8080,), "cart-proxy": (20000, "tcp://127.0.0.1:20000")},
               ['"kind" is not supported', '"proxy" is not supported', '"alias_service" is not supported']),
     "separate-check": ({}, ['this check is ignored: no file has a service with the ID "cache"']),
@@ -72,7 +76,59 @@ def test_hcl_is_a_warning_in_the_directory_and_an_error_for_import(server, tmp_p
     assert (info["service_files_in_error"], info["service_file_instances"]) == (0, 1)
     subprocess.run([s.program, "--dev", "-t", "-o", f"registry.services_dir={tmp_path}"], check=True, timeout=TIMEOUT_S)
     done = s.cli("import", tmp_path / "consul.hcl", check=False)
-    assert done.returncode != 0 and "HCL is not supported" in done.stderr
+    assert done.returncode != 0 and "hcl2json consul.hcl >consul.json" in done.stderr
+
+
+HCL = """
+datacenter = "dc1"
+
+// Repeated blocks
+service {
+  name = "shop"
+  port = 8080
+  tags = ["traefik.http.routers.shop.rule=Host(`shop.example.com`)", ]
+  meta {
+    team = "sales"
+  }
+  check {
+    http     = "http://localhost:8080/health"
+    interval = "10s"
+    method   = "POST"
+    header {
+      Accept = ["application/json"]
+    }
+    body = <<-END
+      {"deep": true}
+    END
+  }
+  check {
+    tcp      = "localhost:8081"
+    interval = "10s"
+  }
+}
+service {
+  name  = "queue"
+  ports = [{ name = "amqp", port = 5672, default = true }]
+  checks = {
+    tcp      = "localhost:5672"
+    interval = "10s"
+  }
+}
+"""
+
+
+@pytest.mark.interop
+def test_command_in_the_error_converts_hcl(server, tmp_path):
+    s = server()
+    (tmp_path / "host.hcl").write_text(HCL)
+    command = s.cli("import", tmp_path / "host.hcl", check=False).stderr.partition("with: ")[2]
+    path = os.path.dirname(Tool("hcl2json").program)
+    subprocess.run(command, shell=True, cwd=tmp_path, env={"PATH": path}, check=True, timeout=TIMEOUT_S)
+    s.cli("import", tmp_path / "host.json")
+    [shop], [queue] = (json.loads(s.cli("ls", name, "--json").stdout) for name in ("shop", "queue"))
+    assert (shop["port"], shop["meta"]["team"], len(shop["checks"])) == (8080, "sales", 2)
+    assert shop["tags"] == ["traefik.http.routers.shop.rule=Host(`shop.example.com`)"]
+    assert (queue["port"], len(queue["checks"])) == (5672, 1)
 
 
 def test_tag_with_underscores_from_every_interface(server, tmp_path):
