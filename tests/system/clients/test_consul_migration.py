@@ -36,9 +36,28 @@ print("stopped")
 """
 
 
-def define(terminal, stem, name, address, tag):
+# The script can read its password as Consul's user, but not as nobody.
+DB_HCL = """
+service {
+  name    = "db"
+  address = "10.77.0.9"
+  port    = 8080
+  tags    = ["primary"]
+  check {
+    args     = ["sh", "-c", "cat /etc/db.password || exit 2"]
+    interval = "1s"
+  }
+}"""
+CONSUL_HCL = """
+addresses { dns = "127.0.0.99" }
+enable_local_script_checks = true
+primary_datacenter = "dc1"
+acl { enabled = true, default_policy = "deny", tokens { master = "root", default = "root" } }"""
+
+
+def define_web(terminal, stem, address):
     check = {"http": f"http://{address}:8080/", "interval": "1s"}
-    service = {"name": name, "id": stem, "address": address, "port": 8080, "tags": [tag], "check": check}
+    service = {"name": "web", "id": stem, "address": address, "port": 8080, "tags": ["v1"], "check": check}
     terminal.run(f"install -D -m 0644 /dev/stdin /etc/consul.d/{stem}.json <<<'{json.dumps({'service': service})}'")
 
 
@@ -54,22 +73,29 @@ def test_guide_loses_no_request(tmp_path):
 
         t.install()
         guide = Guide("docs/migrating-from-consul.md", t)
-        t.run(f"ln -s {Tool('consul').program} /usr/local/bin/consul")
+        t.run(f"ln -s {Tool('consul').program} {Tool('hcl2json').program} /usr/local/bin/")
+        t.run("ip address add 10.0.0.53/32 dev lo")
         t.run("mkdir site && { python3 -m http.server --directory site 8080 2>/dev/null & }")
-        moves = [(f"web{i}", "web", f"10.77.0.{10 + i}", "v1") for i in range(10)]
-        moves.append(("db", "db", "10.77.0.9", "primary"))
-        for move in moves:
-            define(t, *move)
+        others = [f"web{i}" for i in range(1, 10)]
+        for i, stem in enumerate(["web", *others]):
+            define_web(t, stem, f"10.77.0.{10 + i}")
+        t.write("/etc/consul.d/db.hcl", DB_HCL)
+        t.write("/etc/consul.d/consul.hcl", CONSUL_HCL)
+        t.run("install -m 0600 /dev/null /etc/db.password; export CONSUL_HTTP_TOKEN=root")
         # Consul starts as the host's name server.
-        t.run("""consul agent -dev -config-dir /etc/consul.d -dns-port 53 -hcl 'addresses { dns = "127.0.0.99" }' """
-              ">consul.log & consul=$!")
+        t.run("consul agent -dev -config-dir /etc/consul.d -dns-port 53 >consul.log & consul=$!")
         t.wait("dig +tcp +short web.service.consul primary.db.service.consul | wc -l", "11")
         t.write("traffic.py", TRAFFIC)
         t.run("touch traffic.log; python3 traffic.py >traffic.log &")
         more_traffic()
 
-        t.write("/etc/rollcall/conf.d/consul.conf", guide.take("[dns]"))
         t.write("/etc/rollcall/rollcalld.conf", "[registry]\nservices_dir =")  # The agent reads the files.
+        t.write("/etc/rollcall/conf.d/network.conf", guide.take("[dns]"))
+        guide.take("sudo systemctl restart")
+        t.start_server()
+        t.write("/etc/rollcall/conf.d/consul.conf", guide.take("[dns]"))
+        guide.take("sudo systemctl restart")
+        t.stop_server()
         t.start_server()
         guide.run("dig")
         wait_sources("web", 10, 0)
@@ -77,14 +103,20 @@ def test_guide_loses_no_request(tmp_path):
         more_traffic()
 
         t.run("rollcall agent --engine none 2>agent.log &")
-        copy, dry_run, _, take_out, reload_consul = map(
-            guide.take, ("sudo cp", "sudo rollcall agent", "rollcall ls", "sudo mv", "consul reload"))
-        for n, (stem, name, *_) in enumerate(moves, 1):
-            t.run(copy.replace("web.json", f"{stem}.json"))
-            t.run(dry_run)
-            wait_sources(name, *((10 - n, n) if name == "web" else (0, 1)))
-            t.run(take_out.replace("web.json", f"{stem}.json"))
-            t.run(reload_consul)
+        t.run(guide.take("sudo rollcall agent"), "... event=script_user file=db.json user=nobody ...")
+        guide.run("rollcall ls")
+        wait_sources("web", 9, 1)
+        t.wait("rollcall ls db", "... critical ... db.json ...")
+        more_traffic()
+        wait_sources("db", 1, 0)
+        t.run("chmod 0644 /etc/db.password")
+        wait_sources("db", 0, 1)
+        guide.run("consul reload")
+        more_traffic()
+        for n, stem in enumerate(others, 2):
+            t.run(f"cp /etc/consul.d/{stem}.json /etc/rollcall/services.d/")
+            wait_sources("web", 10 - n, n)
+            t.run(f"rm /etc/consul.d/{stem}.json && consul reload")
             more_traffic()
         guide.finish()
         t.run("wait $consul")

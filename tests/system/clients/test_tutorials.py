@@ -198,14 +198,22 @@ def test_load_balancing(terminal, guide):
 
 @pytest.mark.extended
 def test_migrating_from_consul(terminal, guide):
-    """Consul is only a stub here. test_consul_migration.py follows the guide with the real one."""
-    terminal.write("/usr/local/bin/consul", "#!/bin/sh\necho consul")
-    terminal.write("/etc/consul.d/web.json", '{"service": {"name": "web", "address": "10.77.0.5", "port": 8080}}')
-    terminal.write("/etc/rollcall/conf.d/consul.conf", guide.take("[dns]"))
+    """Consul and hcl2json are only stubs here. test_consul_migration.py follows the guide with the real ones."""
+    add_network(terminal)
+    terminal.write("/usr/local/bin/consul", '#!/bin/sh\n[ "$1" = acl ] && echo "SecretID: secret" || echo consul')
+    terminal.write("/usr/local/bin/hcl2json", '#!/bin/sh\ncat "$1"')
+    terminal.write("/etc/consul.d/web.json", '{"service": {"name": "web", "address": "10.0.0.5", "port": 8080}}')
+    terminal.write("/etc/consul.d/db.hcl", '{"service": [{"name": "db", "address": "10.0.0.7", "port": 5432}]}')
+    terminal.write("/etc/rollcall/conf.d/network.conf", guide.take("[dns]"))
+    guide.take("sudo systemctl restart")
     terminal.start_server()
-    terminal.run("rollcall register web 10.77.0.6 8080 --ttl 0")
+    terminal.write("/etc/rollcall/conf.d/consul.conf", guide.take("[dns]"))
+    guide.take("sudo systemctl restart")
+    terminal.stop_server()
+    terminal.start_server()
+    terminal.run("rollcall register web 10.0.0.6 8080 --ttl 0")
     guide.finish()
-    terminal.wait("dig @127.0.0.1 +short web.service.dc1.consul | sort", "10.77.0.5 10.77.0.6")
+    terminal.wait("dig @10.0.0.53 +short web.service.dc1.consul db.service.consul | sort", "10.0.0.5 10.0.0.6 10.0.0.7")
 
 
 @pytest.mark.soak
