@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "base/text/ascii.h"
 #include "base/text/number.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
@@ -19,6 +20,9 @@ int registration_option(const struct cli *cli, struct registration *r, const str
     char *equals = a->type == ATTR_MAP ? strchr(value, '=') : NULL;
     if (a->type == ATTR_MAP && (equals == NULL || equals == value))
         return cli_usage(cli, "invalid --%s \"%s\": expected %s", row->name, value, row->value);
+    if (row->key == REGISTRATION_KEY(ATTRIBUTE_CHECK) && ascii_has_prefix(value, CHECK_DELEGATED))
+        return cli_usage(cli, "invalid --check: only `rollcall agent` runs checks on this host; omit \"%s\"",
+                         CHECK_DELEGATED);
     if (row->key == REGISTRATION_KEY(ATTRIBUTE_HOLDER)) {
         if (strlen(value) > HOLDER_MAX)
             return cli_usage(cli, "invalid --holder: expected at most %d bytes", HOLDER_MAX);

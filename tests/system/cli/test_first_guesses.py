@@ -61,6 +61,11 @@ def test_register_accepts_an_endpoint(server):
     fails(s, "register web.json", USAGE, "rollcall import web.json")
 
 
+def test_a_check_copied_from_the_listing_of_an_agent_is_refused(s):
+    """Nothing would run it, so the instance would never be served."""
+    fails(s, "register --keep new 10.0.0.9:80 --check agent:tcp://", USAGE, 'omit "agent:"')
+
+
 def test_run_and_import_accept_an_endpoint(server):
     s = server()
     for option in ("--address", "--port"):
