@@ -176,7 +176,7 @@ static bool is_kept_on_other_node(const struct instance *i)
 /* Starts the first probe if it is needed, which it is only on a node that may later have a reason for a burst. */
 static void consider_first_probe(struct suspicions *s, struct port_watch *w)
 {
-    if (w->has_answered || w->was_probed || !is_up(w->instance))
+    if (w->phase != PHASE_IDLE || w->has_answered || w->was_probed || !is_up(w->instance))
         return;
     if (!wheel_is_armed(&w->client->late) && !is_kept_on_other_node(w->instance))
         return;
