@@ -21,7 +21,7 @@ PUBLIC, ANY, READ, WRITE, ADMIN, NODES = (CLIENTS[i:] for i in (0, 2, 3, 4, 5, 6
 COMMANDS = [
     (PUBLIC, ["AUTH other-secret", "AUTH other other-secret", "HELLO 3 AUTH default other-secret", "QUIT", "RESET"]),
     (ANY, ["PING", "HELLO 3", "INFO", "HELP", "ECHO x", "CLIENT ID", "SELECT 0", "CONFIG GET save", "COMMAND", "LIST",
-           "LIST CONSISTENT", "NODES",
+           "LIST CONSISTENT", "NODES", "HEARTBEAT h1",
            "WATCH", "WATCH * EVENTS", "WATCH * AUDIT", "SUBSCRIBE *", "PSUBSCRIBE p*", "UNSUBSCRIBE",
            "PUNSUBSCRIBE", "EVENTS", "AUDIT", "SILENCE", "EXPLAIN", "OVERRIDE", "HOST 10.9.9.9",
            "AGENT d6a9494c568d", "ALERTS", "ALERTS LIST pay*"]),
