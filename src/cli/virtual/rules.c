@@ -22,13 +22,15 @@
 /* Connections from outside are translated only if they come from containers or virtual machines: from a bridge or a
  * veth other than the uplink. The host would otherwise be a relay for its neighbours.
  *
- * A segment that conntrack finds invalid is not translated, so its receiver would answer with a reset. The chain
- * `ignore` prevents that. Merely loading `enable_accounting` makes conntrack count packets, which connections.c
- * needs. */
+ * A segment that conntrack finds invalid is not translated, so its receiver answers with a reset. The chain `ignore`
+ * drops that on its way to an instance that is in use through a virtual address. It lacks the flag ACK, unlike an abort
+ * or a refusal. Merely loading `enable_accounting` makes conntrack count packets, which connections.c needs. */
 static const char hooks[] =
     "table " TABLE " {\n"
     "    set virtual_ip { type ipv4_addr; }\n"
     "    set virtual_ip6 { type ipv6_addr; }\n"
+    "    set used_ip { type ipv4_addr . inet_service; size 65535; flags dynamic, timeout; timeout 5d; }\n"
+    "    set used_ip6 { type ipv6_addr . inet_service; size 65535; flags dynamic, timeout; timeout 5d; }\n"
     "    map chains_ip { type ipv4_addr . inet_service : verdict; }\n"
     "    map chains_ip6 { type ipv6_addr . inet_service : verdict; }\n"
     "    map sources_ip { type ipv4_addr . ipv4_addr : ipv4_addr; }\n"
@@ -45,7 +47,8 @@ static const char hooks[] =
     " dnat ip6 to ip6 daddr : tcp dport\n"
     "    }\n"
     "    chain ignore {\n"
-    "        tcp flags & rst == rst drop\n"
+    "        tcp flags & (rst | ack) == rst ip daddr . tcp dport @used_ip drop\n"
+    "        tcp flags & (rst | ack) == rst ip6 daddr . tcp dport @used_ip6 drop\n"
     "        ip daddr @virtual_ip meta l4proto tcp drop\n"
     "        ip6 daddr @virtual_ip6 meta l4proto tcp drop\n"
     "    }\n"
@@ -54,6 +57,8 @@ static const char hooks[] =
     "        ct state invalid goto ignore\n"
     "        ip daddr @virtual_ip meta l4proto tcp reject with tcp reset\n"
     "        ip6 daddr @virtual_ip6 meta l4proto tcp reject with tcp reset\n"
+    "        ct original ip daddr @virtual_ip update @used_ip { ip daddr . tcp dport }\n"
+    "        ct original ip6 daddr @virtual_ip6 update @used_ip6 { ip6 daddr . tcp dport }\n"
     "    }\n"
     "    chain output { type nat hook output priority -110; jump translate; }\n"
     "    chain prerouting {\n"
@@ -193,8 +198,8 @@ static void write_neighbours(const struct virtual_table *t, struct buf *out)
         const struct ip_endpoint own = ip_endpoint_of(all[i].is_v6, all[i].address, 0);
         const char *ip = own.is_v6 ? "ip6" : "ip";
         ip_endpoint_address(&own, address);
-        buf_printf(out, "add rule " TABLE " source %s saddr %s/%u %s daddr %s/%u masquerade\n", ip, address,
-                   all[i].prefix_len, ip, address, all[i].prefix_len);
+        buf_printf(out, "add rule " TABLE " source %s saddr %s/%u %s daddr %s/%u snat %s to %s\n", ip, address,
+                   all[i].prefix_len, ip, address, all[i].prefix_len, ip, address);
     }
 }
 

@@ -268,6 +268,13 @@ def test_an_instance_behind_a_second_interface_needs_no_route_to_the_first(site)
     assert works(near, far)
 
 
+def test_a_connection_between_neighbours_outlasts_a_flap_of_their_bridge(site):
+    client, instance = site.containers(2)
+    near, far = open_pair(site, accept_on(site, instance), client)
+    flap(site.client, "br0")
+    assert works(near, far)
+
+
 # ── stray segments ──
 
 TCP_REPAIR, TCP_REPAIR_QUEUE, TCP_QUEUE_SEQ = 19, 20, 21
@@ -296,6 +303,11 @@ def send_beyond_the_window(host, connection):
             raw.sendto(segment, (destination, 0))
 
 
+def abort(connection):
+    connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+    connection.close()
+
+
 @pytest.mark.parametrize("sender", ["instance", "client"])
 def test_a_segment_beyond_the_window_is_ignored_but_a_real_reset_arrives(site, sender):
     listener = accept_on(site, site.a)
@@ -304,7 +316,29 @@ def test_a_segment_beyond_the_window_is_ignored_but_a_real_reset_arrives(site, s
         assert works(near, far)
         send_beyond_the_window(*((site.a, far) if sender == "instance" else (host, near)))
         assert works(near, far)
-        near.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-        near.close()
+        abort(near)
         with pytest.raises(ConnectionResetError):
             far.recv(1)
+
+
+def test_the_resets_of_direct_connections_arrive_although_conntrack_does_not_know_them(site):
+    listener = accept_on(site, site.a)
+    assert works(*open_pair(site, listener, site.client))
+    near = connect(site, *listener.getsockname())
+    far = site.cleanup.enter_context(listener.accept()[0])
+    far.settimeout(TIMEOUT_S)
+    site.rules.run("conntrack", "--flush")
+    abort(near)
+    with pytest.raises(ConnectionResetError):
+        far.recv(1)
+
+    # A host that has forgotten a connection answers like one that receives a stray segment.
+    with site.client:
+        local = site.cleanup.enter_context(socket.create_server(("127.0.0.1", 0)))
+    near = connect(site, *local.getsockname())
+    with local.accept()[0] as far:
+        far.setsockopt(socket.IPPROTO_TCP, TCP_REPAIR, 1)  # It then closes without sending anything.
+    site.client.run("sh", "-c", "echo 0 >/proc/sys/net/netfilter/nf_conntrack_tcp_loose")
+    site.rules.run("conntrack", "--flush")
+    with pytest.raises(ConnectionResetError):
+        ask(near)
