@@ -24,14 +24,14 @@
 
 /* ── programs ── */
 
-/* Runs in the child, with both files as its standard streams. The alarm ends a program that hangs. */
-static _Noreturn void exec_program(const char *const *argv, int input, int output)
+/* Runs in the child, with the files as its standard streams. The alarm ends a program that hangs. */
+static _Noreturn void exec_program(const char *const *argv, int input, int output, int errors)
 {
-    if (dup2(input, STDIN_FILENO) >= 0 && dup2(output, STDOUT_FILENO) >= 0 && dup2(output, STDERR_FILENO) >= 0) {
+    if (dup2(input, STDIN_FILENO) >= 0 && dup2(output, STDOUT_FILENO) >= 0 && dup2(errors, STDERR_FILENO) >= 0) {
         sigprocmask(SIG_SETMASK, signals_saved_mask(), NULL);
         alarm(PROGRAM_MAX_S);
         execvp(argv[0], (char *const *)(uintptr_t)argv);
-        dprintf(output, "%s\n", errno == ENOENT ? "the program is not installed" : strerror(errno));
+        dprintf(errors, "%s\n", errno == ENOENT ? "the program is not installed" : strerror(errno));
     }
     _exit(EXIT_FAILURE);
 }
@@ -45,26 +45,34 @@ static void discard_sigchld(void)
     (void)sigtimedwait(&set, NULL, &(struct timespec){.tv_sec = 0});
 }
 
-/* Runs a program, and appends what it prints to `output`. Returns 0, or ERR_UNAVAILABLE with its first line. */
+static bool read_back(int fd, struct buf *text)
+{
+    return lseek(fd, 0, SEEK_SET) == 0 && file_read_fd(fd, text) == 0;
+}
+
+/* Runs a program, and appends its standard output to `output`. Returns 0, or ERR_UNAVAILABLE with the first line of its
+ * standard error. In a shared file, the summary of conntrack would land in the middle of an entry. */
 static int run_program(const char *const *argv, const struct buf *input, struct buf *output, struct err *e)
 {
     int in = memfd_create("input", MFD_CLOEXEC), out = memfd_create("output", MFD_CLOEXEC);
-    int status = -1;
+    int errors = memfd_create("errors", MFD_CLOEXEC);
+    struct buf reason = {0};
+    int status = -1, rc = 0;
     pid_t pid = -1;
-    if (in >= 0 && out >= 0 && pwrite(in, input->data, input->len, 0) == (ssize_t)input->len)
+    if (in >= 0 && out >= 0 && errors >= 0 && pwrite(in, input->data, input->len, 0) == (ssize_t)input->len)
         pid = fork();
     if (pid == 0)
-        exec_program(argv, in, out);
-    bool has_run = pid > 0 && waitpid(pid, &status, 0) == pid;
-    if (!has_run || lseek(out, 0, SEEK_SET) != 0 || file_read_fd(out, output) != 0)
-        buf_puts(output, strerror(errno));
+        exec_program(argv, in, out, errors);
+    bool has_run = pid > 0 && waitpid(pid, &status, 0) == pid && read_back(out, output) && read_back(errors, &reason);
+    const char *text = has_run ? xbuf_cstr(&reason) : strerror(errno);
+    if (!has_run || status != 0)
+        rc = err_set(e, ERR_UNAVAILABLE, "%s failed: %.*s", argv[0], (int)strcspn(text, "\n"), text);
     discard_sigchld();
     close(in);
     close(out);
-    const char *text = xbuf_cstr(output);
-    if (status != 0)
-        return err_set(e, ERR_UNAVAILABLE, "%s failed: %.*s", argv[0], (int)strcspn(text, "\n"), text);
-    return 0;
+    close(errors);
+    buf_fini(&reason);
+    return rc;
 }
 
 int netfilter_load(const struct buf *rules, struct err *e)
@@ -198,7 +206,7 @@ int netfilter_list(bool is_v6, bool is_pending, struct buf *out, struct err *e)
     const char *const argv[] = {"conntrack", "-L", "-f", family, "-p", "tcp", filter, NULL};
     struct buf none = {0}, listing = {0};
     int rc = run_program(argv, &none, &listing, e);
-    for (char *rest = (char *)listing.data; rc == 0 && rest != NULL;) {
+    for (char *rest = (char *)(uintptr_t)xbuf_cstr(&listing); rc == 0 && rest != NULL;) {
         struct tracked_connection c;
         if (parse_connection(strsep(&rest, "\n"), &c))
             buf_append(out, &c, sizeof(c));

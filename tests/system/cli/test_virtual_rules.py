@@ -373,7 +373,7 @@ def test_a_service_that_nft_rejects_affects_only_itself(site):
     nft.unlink()
     nft.write_text(f'''#!/bin/sh
         rules=$(/bin/cat)
-        case $rules in *10.9.9.9*) echo rejected; exit 1 ;; esac
+        case $rules in *10.9.9.9*) echo rejected >&2; exit 1 ;; esac
         echo "$rules" | {program} "$@"''')
     nft.chmod(0o755)
     old, db = site.backend(site.a, 8001), site.backend(site.a, 8003, "TAG", "primary", service="db")

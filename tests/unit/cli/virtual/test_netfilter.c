@@ -40,6 +40,15 @@ static int fail_with(int error)
     return error != 0 ? -1 : 0;
 }
 
+/* conntrack prints its summary before it flushes the end of the listing. */
+static void print_listing(void)
+{
+    int n_flushed = (int)(strrchr(f.listing, ':') - f.listing);
+    dprintf(STDOUT_FILENO, "%.*s", n_flushed, f.listing);
+    dprintf(STDERR_FILENO, "conntrack: 6 flow entries have been shown.\n");
+    dprintf(STDOUT_FILENO, "%s", f.listing + n_flushed);
+}
+
 /* Runs in the child, in place of the program. */
 int __wrap_execvp(const char *file, char *const *argv)
 {
@@ -55,10 +64,10 @@ int __wrap_execvp(const char *file, char *const *argv)
     if (file_read_fd(STDIN_FILENO, &input) == 0)
         dprintf(fileno(f.log), "%s; ", buf_cstr(&input));
     buf_fini(&input);
-    if (strcmp(argv[1], "-L") == 0)
-        dprintf(STDOUT_FILENO, "%s", f.listing);
     if (f.program_error != NULL)
         dprintf(STDERR_FILENO, "%s", f.program_error);
+    else if (strcmp(argv[1], "-L") == 0)
+        print_listing();
     _exit(f.program_error != NULL);
 }
 
