@@ -290,22 +290,35 @@ static bool list_has_endpoint(const struct reply *list, const struct ip_endpoint
     return false;
 }
 
+/* Has the connections to a holder reset, and forgets it. */
+static void replace_holder(struct virtual_entry *v, struct ip_endpoint *holder)
+{
+    v->replaced = *holder;
+    v->has_replaced = true;
+    *holder = (struct ip_endpoint){.port = 0};
+}
+
 /* Notices a failover: the sole holder of a tag has answered that it lacks the tag, and another has newly gained it.
- * Either may happen first. */
+ * Either may happen first. A holder that hangs answers only after it has returned, and may share the tag until then. */
 static void follow_holder(struct virtual_entry *v, const struct reply *item)
 {
     struct sole_holder *holder = &v->holder;
+    const struct reply *demoted = reply_field_list(item, "demoted");
     int64_t n_holders = reply_field_number(item, "holders", 0);
-    bool is_gain_recent = holder->shared_ms == 0 || clock_mono_ms() - holder->shared_ms < HANDOVER_MS;
-    if (v->n_targets > 0 && is_gain_recent && list_has_endpoint(reply_field_list(item, "demoted"), &holder->at)) {
-        v->replaced = holder->at;
-        v->has_replaced = true;
+    if (holder->shared_ms != 0 && clock_mono_ms() - holder->shared_ms >= HANDOVER_MS)
         *holder = (struct sole_holder){.shared_ms = 0};
-    }
-    if (n_holders == 1 && v->n_targets == 1)
-        *holder = (struct sole_holder){.at = v->targets[0].at};
-    else if (n_holders > 1 && holder->shared_ms == 0)
+    if (v->n_targets > 0 && list_has_endpoint(demoted, &holder->at))
+        replace_holder(v, &holder->at);
+    else if (v->n_targets > 0 && list_has_endpoint(demoted, &holder->former))
+        replace_holder(v, &holder->former);
+    if (n_holders == 1 && v->n_targets == 1) {
+        if (holder->at.port != 0 && !ip_endpoint_is_equal(&holder->at, &v->targets[0].at))
+            holder->former = holder->at;
+        holder->at = v->targets[0].at;
+        holder->shared_ms = 0;
+    } else if (n_holders > 1 && holder->shared_ms == 0) {
         holder->shared_ms = clock_mono_ms();
+    }
 }
 
 /* Merges one item of the reply to VIRTUAL. Returns 0 or ERR_FORMAT. */

@@ -24,8 +24,9 @@ struct rule_target {
 
 /* The instance that has last been the only one with a tag. */
 struct sole_holder {
-    struct ip_endpoint at; /* zero if there is none */
-    uint64_t shared_ms;    /* Since when it has shared the tag, on the monotonic clock, or 0. */
+    struct ip_endpoint at;     /* zero if there is none */
+    struct ip_endpoint former; /* Its predecessor, if that has not yet answered that it lacks the tag. */
+    uint64_t shared_ms;        /* Since when it has shared the tag, on the monotonic clock, or 0. */
 };
 
 struct virtual_entry {

@@ -25,6 +25,7 @@ struct entry {
     bool is_static : 1;          /* Defined by a file; the registration is not in the store. */
     bool is_static_dirty : 1;    /* A change to the static definition has yet to be applied. */
     bool is_override_dirty : 1;  /* overrides_apply has work here. The service and the registry repeat the flag. */
+    bool owes_tag_answer : 1;    /* It has lost a check tag without answering that it lacks it. */
     bool is_block_charged : 1;   /* Counted in the service's n_blocks. */
     char folded[];               /* Instance ID, normalized by label_fold. */
 };

@@ -237,8 +237,6 @@ struct verdict evidence_verdict(const struct evidence *ev);
 bool instance_is_movable(struct instance *i, uint64_t now_ms);
 /* Returns whether this node has accepted or refused a renewal of the instance since the previous call. */
 bool instance_take_heard(struct instance *i);
-/* Lists the check tags that the local checks indicate, like spec_check_tags. Returns `out`. */
-char *instance_checked_tags(const struct instance *i, char out[CHECK_TAGS_SIZE]);
 
 struct service {
     struct map_node node; /* In registry->services, keyed by normalized name. */

@@ -160,13 +160,18 @@ static void set_check_tags(struct spec_input *in, const void *tags)
     in->check_tags = tags;
 }
 
+int spec_copy_with_check_tags(const struct instance_spec *d, const char *tags, struct instance_spec **out)
+{
+    return spec_edit(d, set_check_tags, tags, out, NULL);
+}
+
 int spec_with_check_tags(struct instance_spec *d, const char *tags, struct instance_spec **out)
 {
     if (spec_check_tags_are(d, tags)) {
         *out = spec_ref(d);
         return 0;
     }
-    return spec_edit(d, set_check_tags, tags, out, NULL);
+    return spec_copy_with_check_tags(d, tags, out);
 }
 
 static void set_address(struct spec_input *in, const void *address)

@@ -100,7 +100,7 @@ struct instance_spec {
     bool has_v4 : 1, has_v6 : 1, has_host : 1; /* Either a host name or at least one IP address is set. */
     bool has_extra : 1;
     bool is_by_admin : 1; /* The author is AUTHOR_ADMIN. ATTRIBUTE_AUTHOR holds only the other authors. */
-    /* When its check tags last changed, it had answered that it lacks the others. A timeout is no answer. */
+    /* Since its check tags last changed, it has answered that it lacks the others. A timeout is no answer. */
     bool is_demoted : 1;
     uint8_t v4[4];
     uint8_t n_check_tags; /* How many of the n_tags come from a passing check with `tag=`. */
@@ -243,6 +243,8 @@ int spec_verify_tag_checks(const struct instance_spec *d, struct err *e) MUST_CH
 /* Gives the caller a reference to a spec that equals `d` and has these check tags. Returns 0, ERR_BADARG or
  * ERR_NOMEM. */
 int spec_with_check_tags(struct instance_spec *d, const char *tags, struct instance_spec **out) MUST_CHECK;
+/* The same, but the spec is always a new one. */
+int spec_copy_with_check_tags(const struct instance_spec *d, const char *tags, struct instance_spec **out) MUST_CHECK;
 /* Returns whether any check affects health. `fallback` applies if `d` has no checks, and may be NULL. */
 bool spec_has_health_check(const struct instance_spec *d, const struct check_spec *fallback);
 /* Like spec_has_health_check, but disregards delegated checks and the port probe of a silent instance. */

@@ -165,12 +165,16 @@ DRAINS = ()
 @pytest.mark.parametrize("first_holders, steps, is_reset", [
     ("a", [("a", DENIES, ""), ("b", GAINS, "b")], True),
     ("a", [("b", GAINS, "ab"), ("a", DENIES, "b")], True),
+    ("a", [("a", TIMES_OUT, ""), ("b", GAINS, "b"), ("a", DENIES, "b")], True),
+    ("a", [("a", TIMES_OUT, ""), ("b", GAINS, "b"), ("a", GAINS, "ab"), ("a", DENIES, "b")], True),
+    ("a", [("a", TIMES_OUT, ""), ("b", GAINS, "b"), ("a", GAINS, "ab"), ("b", DENIES, "a")], False),
     ("a", [("a", DENIES, ""), ("a", GAINS, "a")], False),
     ("a", [("b", GAINS, "ab"), ("a", TIMES_OUT, "b")], False),
     ("a", [("a", REFUSES, ""), ("b", GAINS, "b")], False),
     ("a", [("a", DRAINS, ""), ("b", GAINS, "b")], False),
     ("ab", [("a", DENIES, "b")], False),
-], ids=["loss first", "gain first", "no successor", "timeout", "refusal", "drain", "two holders"])
+], ids=["loss first", "gain first", "returns demoted", "demoted after its return", "returns and stays", "no successor",
+        "timeout", "refusal", "drain", "two holders"])
 def test_only_the_handover_of_a_tag_resets_a_connection(site, first_holders, steps, is_reset):
     """Each step has an instance, what it does, and the targets afterwards."""
     ports = {"a": 8001, "b": 8002}
@@ -183,8 +187,11 @@ def test_only_the_handover_of_a_tag_resets_a_connection(site, first_holders, ste
     for id, report, targets in steps:
         site.call("REPORT" if report else "DRAIN", "db", ports[id], *report)
         site.rules.wait_for(DB, *(names[id] for id in targets))
-    site.rules.wait_for(WEB, site.backend(site.b, 8003))  # The loader has then finished the last step.
-    with pytest.raises(ConnectionAbortedError) if is_reset else contextlib.nullcontext():
+    if is_reset:
+        with pytest.raises(ConnectionAbortedError):
+            connection.recv(1)
+    else:
+        site.rules.wait_for(WEB, site.backend(site.b, 8003))  # The loader has then finished the last step.
         assert ask(connection) == names["a"]
 
 

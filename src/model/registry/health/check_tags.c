@@ -17,28 +17,33 @@
 
 #define HOLDER_SEARCH_MAX 1000 /* Bounds the cost of a mass failure in a large service. */
 
-char *instance_checked_tags(const struct instance *i, char out[CHECK_TAGS_SIZE])
-{
-    out[0] = '\0';
-    for (size_t k = 0; k < instance_n_checks(i); k++)
-        if (check_grants_tag(&i->checks->states[k]))
-            check_tags_add(out, i->spec, &i->checks->specs[k]);
-    return out;
-}
-
 void check_tags_tally(struct tag_tally *tally, const struct instance *i, size_t k, const struct check_state *c)
 {
     const struct check_spec *check = &i->checks->specs[k];
     bool has_expired = check->type == CHECK_TTL && c->expiry_ms == UINT64_MAX;
     bool has_no_response = c->kind == FAILURE_TIMEOUT || c->kind == FAILURE_REFUSED;
+    bool is_recovering = c->status == CHECK_CRITICAL && c->fall == 0;
     if (!check->has_tag || c->status == CHECK_NONE)
         return;
     if (check_grants_tag(c))
         check_tags_add(tally->granted, i->spec, check);
-    else if (has_expired || has_no_response || c->is_inconclusive)
+    else if (has_expired || has_no_response || is_recovering || c->is_inconclusive)
         tally->is_any_unanswered = true;
     else
         tally->is_any_denied = true;
+}
+
+struct tag_tally check_tags_tally_all(const struct instance *i)
+{
+    struct tag_tally tally = {.granted = ""};
+    for (size_t k = 0; k < instance_n_checks(i); k++)
+        check_tags_tally(&tally, i, k, &i->checks->states[k]);
+    return tally;
+}
+
+static bool is_demotion(const struct tag_tally *tally)
+{
+    return tally->is_any_denied && !tally->is_any_unanswered;
 }
 
 /* Holders that hang together must not take the tag from each other. */
@@ -111,11 +116,17 @@ static const char *tags_to_write(const struct entry *e, const char *granted, uin
     return spec_check_tags(spec, buffer);
 }
 
+/* The answer that an instance owes is written although its tags stay the same, because it completes a failover. */
+static bool needs_write(const struct entry *e, const struct tag_tally *tally, const char *tags)
+{
+    return !spec_check_tags_are(e->pub.spec, tags) || (e->owes_tag_answer && is_demotion(tally));
+}
+
 bool check_tags_are_outdated(const struct entry *e, uint64_t now_ms)
 {
-    char granted[CHECK_TAGS_SIZE], buffer[CHECK_TAGS_SIZE];
-    const char *tags = tags_to_write(e, instance_checked_tags(&e->pub, granted), now_ms, buffer);
-    return !spec_check_tags_are(e->pub.spec, tags);
+    char buffer[CHECK_TAGS_SIZE];
+    const struct tag_tally tally = check_tags_tally_all(&e->pub);
+    return needs_write(e, &tally, tags_to_write(e, tally.granted, now_ms, buffer));
 }
 
 int check_tags_prepare(struct registry *r, struct op *op, const struct tag_tally *tally, uint64_t now_ms)
@@ -125,11 +136,11 @@ int check_tags_prepare(struct registry *r, struct op *op, const struct tag_tally
     const char *tags = tags_to_write(e, tally->granted, now_ms, buffer);
     /* A static instance changes within this step, which can release only one spec. The timer retries immediately. */
     bool must_wait = e->is_static && r->dead_spec != NULL;
-    if (must_wait || spec_check_tags_are(e->pub.spec, tags))
+    if (must_wait || !needs_write(e, tally, tags))
         return 0;
-    int rc = spec_with_check_tags(e->pub.spec, tags, &op->spec);
+    int rc = spec_copy_with_check_tags(e->pub.spec, tags, &op->spec);
     if (rc == 0)
-        op->spec->is_demoted = tally->is_any_denied && !tally->is_any_unanswered;
+        op->spec->is_demoted = is_demotion(tally);
     return rc;
 }
 
@@ -173,6 +184,10 @@ void check_tags_install(struct registry *r, struct entry *e, struct instance_spe
     for (size_t k = spec_n_registered_tags(spec); k < spec->n_tags; k++)
         if (!spec_has_check_tag(e->pub.spec, spec->more->tags[k]))
             contest_tag(r, e, spec->more->tags[k], now_ms);
+    if (spec->is_demoted)
+        e->owes_tag_answer = false;
+    else if (spec->n_check_tags < e->pub.spec->n_check_tags)
+        e->owes_tag_answer = true;
     entry_set_spec(r, e, spec);
 }
 
@@ -203,7 +218,8 @@ enum change_kind change_kind_between(const struct instance_spec *before, const s
         return CHANGE_REGISTERED;
     if (!spec_equal(before, after))
         return CHANGE_REPLACED;
-    if (!spec_check_tags_are(before, spec_check_tags(after, tags)))
+    bool is_newly_demoted = after->is_demoted && !before->is_demoted;
+    if (is_newly_demoted || !spec_check_tags_are(before, spec_check_tags(after, tags)))
         return CHANGE_TAGS;
     return CHANGE_STATE;
 }

@@ -13,6 +13,8 @@ struct tag_tally {
 
 /* Adds the instance's check `k` in the state `c`, if that is a tag check. */
 void check_tags_tally(struct tag_tally *tally, const struct instance *i, size_t k, const struct check_state *c);
+/* Returns the tally of all its checks in their current states. */
+struct tag_tally check_tags_tally_all(const struct instance *i);
 /* Appends the tags that the entry borrows if it has `spec`; see registry_set_tag_lender. */
 void check_tags_add_borrowed(const struct entry *e, const struct instance_spec *spec, char tags[CHECK_TAGS_SIZE]);
 /* Returns whether a timeout of the instance's adaptive tag check `k` leaves it the tag. A timeout says nothing about a
@@ -20,10 +22,10 @@ void check_tags_add_borrowed(const struct entry *e, const struct instance_spec *
  * instance is not up anyway, its grade decides instead. */
 bool check_tags_are_spared(const struct instance *i, size_t k, uint64_t now_ms);
 /* Returns whether the tags that a locally owned instance's passing checks grant (`tag=`) differ from those in its
- * spec, apart from gains that the quota postpones. */
+ * spec, apart from gains that the quota postpones, or whether it has now given the answer that it owed. */
 bool check_tags_are_outdated(const struct entry *e, uint64_t now_ms);
 /* Prepares a state write that gives the instance the granted check tags, as far as the quota allows, by setting
- * op->spec to a copy of its spec with them. Does nothing if it has them already, or if it is static and this step has
+ * op->spec to a copy of its spec with them. Does nothing if they are not outdated, or if it is static and this step has
  * already replaced a spec. Returns 0 or ERR_NOMEM. */
 int check_tags_prepare(struct registry *r, struct op *op, const struct tag_tally *tally, uint64_t now_ms) MUST_CHECK;
 /* Replaces the entry's spec with one that differs only in its check tags. The next step releases the old spec, and the

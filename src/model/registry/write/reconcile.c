@@ -174,10 +174,7 @@ static bool find_due_change(const struct entry *e, uint64_t now_ms, enum op_caus
 static int prepare_due_change(struct registry *r, struct op *op, uint64_t now_ms)
 {
     if (op->cause == OP_STATE) {
-        const struct instance *i = &op->entry->pub;
-        struct tag_tally tally = {.granted = ""};
-        for (size_t k = 0; k < instance_n_checks(i); k++)
-            check_tags_tally(&tally, i, k, &i->checks->states[k]);
+        const struct tag_tally tally = check_tags_tally_all(&op->entry->pub);
         return check_tags_prepare(r, op, &tally, now_ms);
     }
     if (op->cause != OP_SILENCE)

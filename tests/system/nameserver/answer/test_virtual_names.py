@@ -189,6 +189,8 @@ def test_every_node_of_a_cluster_knows_whether_a_tag_was_lost_by_an_answer(clust
     owner.call("REPORT", "db", 1, "critical")
     owner.call("REPORT", "db", 2, "critical", "", "FAILURE", "timeout")
     wait_until(lambda: [(v["holders"], v["demoted"]) for v in virtuals(other)] == [(1, ["10.0.0.1:80"])])
+    owner.call("REPORT", "db", 2, "critical")
+    wait_until(lambda: [sorted(v["demoted"]) for v in virtuals(other)] == [["10.0.0.1:80", "10.0.0.2:80"]])
 
 
 def test_explain_and_the_list_of_services_show_the_address(server):
