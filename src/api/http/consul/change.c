@@ -21,12 +21,12 @@ static enum http_outcome respond_with_result(struct http_call *call)
 
 /* ── agent/service ── */
 
-/* Returns true if the instance is healthy or only drained, and runs on another host than the caller's. */
+/* Returns true if the instance runs on another host than the caller's, and has not failed. One that has never passed
+ * may still be starting. */
 static bool works_on_other_host(const struct http_call *call, const struct instance *i)
 {
-    bool is_drained = i->state == STATE_DRAINING || i->state == STATE_MAINTENANCE;
-    bool works = is_drained || instance_state_is_healthy(i->state);
-    if (!call->server->has_agent_per_host || !works)
+    bool has_failed = i->has_passed && (i->state == STATE_CRITICAL || i->state == STATE_LOST);
+    if (!call->server->has_agent_per_host || has_failed)
         return false;
     return !consul_is_on_agent(call, i) && !consul_has_agent_address(call, i);
 }

@@ -111,6 +111,18 @@ def test_a_client_whose_address_has_changed(server):
     assert ports(s) == []
 
 
+def test_another_host_cannot_remove_an_instance_that_is_starting(server):
+    s = server(options=PER_HOST)
+    call = caller(s)
+    register(call, 1, Check={"TTL": "1h"})
+    for _state in "starting", "critical":
+        assert call(2, "PUT", "agent/service/deregister/web-80")[0] == 200
+        assert ports(s) == [80]
+        assert call(1, "PUT", "agent/check/fail/service:web-80")[0] == 200
+    assert call(1, "PUT", "agent/service/deregister/web-80")[0] == 200
+    assert ports(s) == []
+
+
 def test_instances_of_an_earlier_release_keep_working(server, old_release):
     s = server(programs=old_release, config="", options={"store.type": "sqlite", "store.path": "{directory}/store.db"})
     call = caller(s)
