@@ -55,6 +55,6 @@ bool http_server_changed(struct http_server *s, const struct effect *x)
         raise_to(&s->catalog_revision, x->u.change.revision);
     if (x->u.change.is_removed && x->u.change.service->n_registered == 0)
         raise_to(&s->removal_revision, x->u.change.revision);
-    http_ids_change(s->ids, x);
+    http_ids_change(s, x);
     return is_catalog;
 }

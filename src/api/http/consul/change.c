@@ -127,7 +127,7 @@ static enum http_outcome report(struct http_call *call, enum check_status status
     if (call->step > 0)
         return finish_report(call);
     uint16_t check;
-    const struct instance *i = http_ids_check_or_sole(call, call->args[0], &check);
+    const struct instance *i = http_ids_check_or_sole(call, call->args[0], status, &check);
     if (i == NULL)
         return fail_without_ttl(call);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))

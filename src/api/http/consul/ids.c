@@ -22,6 +22,8 @@
 #include "base/text/cstr.h"
 #include "base/text/number.h"
 
+#define N_REMOVALS 4096 /* slots in http_ids.removals */
+
 enum entry_kind {
     ENTRY_SERVICE, /* the text is a ServiceID */
     ENTRY_CHECK,   /* a CheckID other than the default */
@@ -39,11 +41,18 @@ struct consul_id_entry {
     bool is_newest;
 };
 
+/* Records that a host has had an instance with some ServiceID. */
+struct removal {
+    uint64_t host_and_id, endpoint; /* hashes */
+};
+
 struct http_ids {
     struct registry *registry;
     struct map by_text, by_instance;
     uint64_t key;
     bool is_partial; /* an allocation failed, so the index must be rebuilt */
+
+    struct removal removals[N_REMOVALS]; /* by host_and_id; a collision forgets the older one */
 };
 
 /* ── metadata ── */
@@ -244,8 +253,25 @@ void http_ids_free(struct http_ids *ids)
     free(ids);
 }
 
-void http_ids_change(struct http_ids *ids, const struct effect *change)
+static struct removal removal_of(const struct http_ids *ids, const char *host, const struct instance_spec *spec)
 {
+    char address[ADDRESS_TEXT_MAX];
+    const char *service_id = cstr_or_empty(spec_meta(spec, META_ID));
+    return (struct removal){.host_and_id = hash_text(service_id, hash_text(host, ids->key)),
+                            .endpoint = hash_text(spec_address(spec, address), ids->key + spec->port)};
+}
+
+static void remember_removal(const struct http_server *s, struct instance_spec *spec)
+{
+    if (spec_meta(spec, META_ID) == NULL || spec_meta(spec, META_NODE) != NULL)
+        return;
+    struct removal removal = removal_of(s->ids, consul_former_host(s, spec), spec);
+    s->ids->removals[removal.host_and_id % N_REMOVALS] = removal;
+}
+
+void http_ids_change(const struct http_server *s, const struct effect *change)
+{
+    struct http_ids *ids = s->ids;
     struct instance *i = change->u.change.instance;
     bool is_removed = change->u.change.is_removed;
     bool has_new_spec = change->u.change.old_spec != change->u.change.new_spec;
@@ -253,7 +279,9 @@ void http_ids_change(struct http_ids *ids, const struct effect *change)
         return;
     for (struct consul_id_entry *e = entry_of(ids, i); e != NULL; e = entry_of(ids, i))
         drop(ids, e);
-    if (!is_removed)
+    if (is_removed)
+        remember_removal(s, change->u.change.old_spec);
+    else
         index_instance(ids, i);
 }
 
@@ -318,6 +346,7 @@ struct id_search {
     const struct http_call *call;
     const char *node, *check_id;      /* each may be NULL */
     const char *address, *port;       /* of a registration, or NULL */
+    bool is_failure;                  /* the request reports a check as critical */
     bool accepts_sole;                /* RANK_SOLE applies */
     struct instance *best[RANK_NONE]; /* the best candidate of each rank, or NULL */
     bool is_ambiguous[RANK_NONE];     /* several instances have this rank, so none of them can be chosen */
@@ -456,6 +485,18 @@ static bool is_captured_by(const struct http_call *call, const struct instance *
     return access_is_author(&call->access, i->spec) && !access_is_author(&call->access, rival->spec);
 }
 
+/* Returns true if the request may apply to `i` although another host has registered it. A host that has lost its own
+ * instance must get an error instead, so that it registers again. */
+static bool may_fall_back(const struct id_search *s, const struct instance *i)
+{
+    if (s->is_failure && instance_state_is_healthy(i->state))
+        return false;
+    const struct http_ids *ids = s->call->server->ids;
+    struct removal candidate = removal_of(ids, consul_client_host(s->call), i->spec);
+    const struct removal *lost = &ids->removals[candidate.host_and_id % N_REMOVALS];
+    return lost->host_and_id != candidate.host_and_id || lost->endpoint == candidate.endpoint;
+}
+
 /* Returns the candidate of the best rank that is not ambiguous, or NULL. */
 static struct instance *best_candidate(const struct id_search *s)
 {
@@ -463,6 +504,8 @@ static struct instance *best_candidate(const struct id_search *s)
     for (enum id_rank rank = 0; rank < RANK_NONE; rank++) {
         struct instance *i = s->best[rank];
         if (i == NULL || s->is_ambiguous[rank])
+            continue;
+        if (rank == RANK_SOLE && !may_fall_back(s, i))
             continue;
         if (best == NULL || (rank < RANK_READ_ONLY && is_captured_by(s->call, i, best)))
             best = i;
@@ -522,9 +565,13 @@ struct instance *http_ids_check(const struct http_call *call, const char *node, 
     return find_check(&s, check);
 }
 
-struct instance *http_ids_check_or_sole(const struct http_call *call, const char *check_id, uint16_t *check)
+struct instance *http_ids_check_or_sole(const struct http_call *call, const char *check_id, enum check_status status,
+                                        uint16_t *check)
 {
-    struct id_search s = {.call = call, .check_id = check_id, .accepts_sole = call->server->has_agent_per_host};
+    struct id_search s = {.call = call,
+                          .check_id = check_id,
+                          .is_failure = status == CHECK_CRITICAL,
+                          .accepts_sole = call->server->has_agent_per_host};
     return find_check(&s, check);
 }
 

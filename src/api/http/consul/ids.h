@@ -25,7 +25,7 @@ struct http_ids;
 int http_ids_new(struct registry *registry, uint64_t key, struct http_ids **out) MUST_CHECK;
 void http_ids_free(struct http_ids *ids); /* accepts NULL */
 /* Call for every applied registry change. Updates the entries of an instance that has a new spec or was removed. */
-void http_ids_change(struct http_ids *ids, const struct effect *change);
+void http_ids_change(const struct http_server *s, const struct effect *change);
 
 /* Returns the instance with this ServiceID on `node`, or NULL. A NULL node means the agent that the request addresses.
  * Services that the client may write take precedence, but the caller must still check its rights. */
@@ -33,9 +33,11 @@ struct instance *http_ids_service(const struct http_call *call, const char *node
 /* Like http_ids_service, for a CheckID. Sets *check to the check's index. */
 struct instance *http_ids_check(const struct http_call *call, const char *node, const char *check_id, uint16_t *check);
 /* Like those two with a NULL node, for a client whose address may have changed. If its agent lacks the ID, they return
- * another host's instance, provided that it is the only one with the ID that the client may write. */
+ * another host's instance, provided that it is the only one with the ID that the client may write. They do not if the
+ * calling host has had a different instance with the ID, or to report a critical `status` for a healthy instance. */
 struct instance *http_ids_service_or_sole(const struct http_call *call, const char *service_id);
-struct instance *http_ids_check_or_sole(const struct http_call *call, const char *check_id, uint16_t *check);
+struct instance *http_ids_check_or_sole(const struct http_call *call, const char *check_id, enum check_status status,
+                                        uint16_t *check);
 /* Returns the instance that a registration with this ServiceID, address and port replaces, or NULL. `node` is as for
  * http_ids_service. */
 struct instance *http_ids_replaced(const struct http_call *call, const char *node, const char *service_id,

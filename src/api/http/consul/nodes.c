@@ -142,6 +142,11 @@ const char *consul_registrant_host(const struct http_server *s, const struct ins
     return host_at(s, address);
 }
 
+const char *consul_former_host(const struct http_server *s, struct instance_spec *spec)
+{
+    return consul_registrant_host(s, &(struct instance){.spec = spec});
+}
+
 const char *consul_node_name(const struct http_server *s, const struct instance *i)
 {
     if (i == NULL)

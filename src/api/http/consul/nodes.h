@@ -40,6 +40,8 @@ const char *consul_agent_address(const struct http_call *call);
 bool consul_is_external(const struct instance *i); /* true if it is on a node without an agent; accepts NULL */
 /* Returns the name of the host that has registered the instance. If that is not recorded, its server stands in. */
 const char *consul_registrant_host(const struct http_server *s, const struct instance *i);
+/* Like consul_registrant_host, for an instance that has been removed. */
+const char *consul_former_host(const struct http_server *s, struct instance_spec *spec);
 /* Returns the name of the instance's node. A NULL instance selects this server. */
 const char *consul_node_name(const struct http_server *s, const struct instance *i);
 /* Returns the address that the instance records for its node. It may be written to `buffer`. */

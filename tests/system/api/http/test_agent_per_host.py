@@ -96,7 +96,13 @@ def test_a_client_whose_address_has_changed(server):
         assert call(2, "PUT", "agent/service/deregister/web-80")[0] == 200
     assert passing(call, "web") == [1]
     s.wait_log("the deregistration is ignored")
-    assert call(2, "PUT", "agent/check/fail/service:web-80")[0] == 200
+    assert call(2, "PUT", "agent/check/fail/service:web-80")[0] == 500
+    assert passing(call, "web") == [1]
+    assert call(1, "PUT", "agent/check/fail/service:web-80")[0] == 200
+    for status, expected in ("pass", [1]), ("warn", []):
+        assert call(2, "PUT", f"agent/check/{status}/service:web-80")[0] == 200
+        assert passing(call, "web") == expected
+    assert call(1, "PUT", "agent/check/fail/service:web-80")[0] == 200
     assert call(2, "PUT", "agent/service/deregister/web-80")[0] == 200
     assert ports(s) == []
 
@@ -123,6 +129,19 @@ def test_another_host_cannot_remove_an_instance_that_is_starting(server):
     assert ports(s) == []
 
 
+def test_a_host_learns_that_it_has_lost_its_instance(server):
+    s = server(options=PER_HOST)
+    call = caller(s)
+    for n in 1, 2:
+        register(call, n)
+    assert call(0, "PUT", "catalog/deregister", {"Node": ADDRESSES[2]})[0] == 200
+    assert call(2, "PUT", "agent/check/pass/service:web-80")[0] == 500
+
+    assert call(1, "PUT", "agent/service/deregister/web-80")[0] == 200
+    register(call, 3, at=1)  # One client calls from a pool of addresses.
+    assert call(1, "PUT", "agent/check/pass/service:web-80")[0] == 200
+
+
 def test_instances_of_an_earlier_release_keep_working(server, old_release):
     s = server(programs=old_release, config="", options={"store.type": "sqlite", "store.path": "{directory}/store.db"})
     call = caller(s)
@@ -146,7 +165,7 @@ def test_another_token_cannot_capture_a_hosts_id(server, access):
     web, other = caller(s, token=WEB), caller(s, token=OTHER)
     register(other, 2, at=1, Name="other")
     register(web, 1)
-    assert web(2, "PUT", "agent/check/fail/service:web-80")[0] == 200
+    assert web(2, "PUT", "agent/check/warn/service:web-80")[0] == 200
     assert (passing(web, "web"), passing(web, "other")) == ([], [1])
 
     both = caller(s, token=ALL)
