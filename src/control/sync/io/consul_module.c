@@ -75,10 +75,13 @@ static bool assumes_success(const struct instance_spec *spec)
 }
 
 /* A failure counts only after a success. Before that, the check itself may be at fault: its script may lack a right, or
- * its heartbeats may still go to Consul. */
-static bool has_verdict(const struct instance *i)
+ * its heartbeats may still go to Consul. Such a script often exits with 1, so a warning is no success if Consul's check
+ * passes. */
+static bool has_verdict(const struct instance *i, const struct instance_spec *twin)
 {
     enum instance_state state = instance_own_state(i);
+    if (state == STATE_WARNING)
+        return spec_external_status(twin, 0) != CHECK_PASSING;
     if (state == STATE_CRITICAL)
         return i->has_passed && !assumes_success(i->spec);
     return state != STATE_STARTING && state != STATE_LOST;
@@ -91,7 +94,7 @@ static bool is_replaced(const struct consul_import *m, const char *service, cons
     if (s == NULL)
         return false;
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
-        if (has_verdict(i) && !spec_is_from_consul(i->spec) && import_is_same_endpoint(i->spec, imported))
+        if (!spec_is_from_consul(i->spec) && import_is_same_endpoint(i->spec, imported) && has_verdict(i, imported))
             return true;
     return false;
 }

@@ -823,7 +823,7 @@ static void twin_stays_until_ours_has_a_verdict(void **state)
         {"ttl 1h", true, true, false},
         {"ttl 1h initial=critical", true, true, false},
         {"ttl 1h initial=passing", false, true, true},
-        {"ttl 1h initial=warning", false, true, true},
+        {"ttl 1h initial=warning", true, true, true},
         {"agent:a", true, true, false},
         {"agent:a initial=critical", true, true, false},
         {"agent:a initial=passing", false, true, true},
@@ -842,6 +842,19 @@ static void twin_stays_until_ours_has_a_verdict(void **state)
         assert_int_equal(imported(1) != NULL, rows[i].returns_if_critical_after_passing);
         assert_non_null(imported(2));
     }
+}
+
+static void warning_does_not_replace_a_passing_twin(void **state)
+{
+    start(IMPORT);
+    list(ONE);
+    register_ours("x", "10.0.0.1", "agent:a");
+    request((struct event){.type = EVENT_REPORT, .u.report = {.status = CHECK_WARNING, .check = "1"}});
+    assert_non_null(imported(1));
+    list(LIST(WEB(1, ""), CHECK("w1", "warning")));
+    assert_null(imported(1));
+    list(ONE);
+    assert_non_null(imported(1));
 }
 
 static void twins_follow_the_address_of_ours(void **state)
@@ -1137,6 +1150,7 @@ int main(void)
         TEST(refused_write_is_retried_and_logged_once_an_hour),
         TEST(registry_is_brought_back_in_line_with_the_listing),
         TEST(twin_stays_until_ours_has_a_verdict),
+        TEST(warning_does_not_replace_a_passing_twin),
         TEST(twins_follow_the_address_of_ours),
         TEST(restart_keeps_instances_and_tags_until_there_is_a_listing),
         TEST(removing_the_option_ends_the_import_and_its_alert),
