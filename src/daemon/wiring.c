@@ -236,6 +236,7 @@ static int start_http(struct server *s, void *self, const struct module_settings
         .reader = answer_db_reader(s->answer_db, s->n_workers),
         .node_name = s->node.name,
         .node_address = s->network->address.for_local_clients,
+        .hostnet = &s->network->current,
         .nodes = s->node.nodes,
     };
     return http_module_start(self, &deps, settings, e);

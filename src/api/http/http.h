@@ -185,6 +185,8 @@ struct http_server {
     struct answer_reader *reader; /* answers DNS queries for /v1/query on this thread; may be NULL */
     struct http_app app;
     void (*on_conflict)(struct http_server *s, const struct http_conflict *conflict); /* may be NULL */
+    /* Returns true if the address is behind a bridge for this host's containers or virtual machines. May be NULL. */
+    bool (*is_guest_address)(struct http_server *s, const char *address);
 };
 
 /* Call after every registry change. Updates the revisions behind the indexes, the protection log and the ID index.
@@ -202,6 +204,7 @@ struct http_call {
     const struct http_route *route;
     struct access_client access;      /* request->client with the token that matched */
     char client[IP_ADDRESS_TEXT_MAX]; /* on a Consul route: the calling host's address, or "" for this host */
+    char guest[IP_ADDRESS_TEXT_MAX];  /* its name if it is a guest of this cluster node (consul/nodes.h), or "" */
     const char *args[HTTP_ARGS_MAX];  /* values of the :name placeholders in the route's pattern */
     struct http_response *response;   /* owned reference for HTTP_RESPONDED and HTTP_STREAM; NULL if out of memory */
     struct http_stream *stream;       /* body generator for HTTP_STREAM; owned by the call */

@@ -198,6 +198,12 @@ bool spec_may_accept_tcp(const struct instance_spec *d)
     return d->port != 0;
 }
 
+bool spec_is_from_guest(const struct instance_spec *d)
+{
+    const char *client = attribute_text(d, ATTRIBUTE_CLIENT);
+    return client != NULL && strstr(client, GUEST_SEPARATOR) != NULL;
+}
+
 bool keeper_host_is_remote(const char *host)
 {
     uint8_t address[sizeof(struct in6_addr)];

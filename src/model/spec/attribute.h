@@ -152,6 +152,10 @@ const char *spec_keeper_host(const struct instance_spec *d);
 char *spec_keeper_token(const struct instance_spec *d, char out[KEEPER_MAX + 1]);
 bool keeper_host_is_remote(const char *host); /* A server names its own host, and gives the address of any other. */
 
+/* The CLIENT of a container or virtual machine behind a bridge of a cluster node is ADDRESS@NODE. */
+#define GUEST_SEPARATOR "@"
+bool spec_is_from_guest(const struct instance_spec *d);
+
 /* One value of any attribute, as attribute_add accepts it. The strings point into the spec or into `buffer`. */
 struct attribute_item {
     const char *key; /* NULL unless the attribute is a map */

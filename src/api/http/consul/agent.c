@@ -177,7 +177,7 @@ static enum http_outcome respond_not_found(struct http_call *call, const char *w
 static void address_server(struct http_call *call)
 {
     if (call->server->has_agent_per_host)
-        call->client[0] = '\0';
+        call->client[0] = call->guest[0] = '\0';
 }
 
 static void list_health(struct http_call *call, struct json *j, struct instance *i)

@@ -279,7 +279,7 @@ static void set_origin(const struct consul_draft *d, const struct http_call *cal
             in->node = "";
     } else if (!d->is_copy) {
         if (call->client[0] != '\0' && !d->names_this_server)
-            in->client = call->client;
+            in->client = consul_client_id(call);
         else if (server->has_agent_per_host) /* Otherwise it would look like one whose host is unknown. */
             in->host_name = CONSUL_LOCAL_HOST;
     } else if (server->nodes != NULL) {

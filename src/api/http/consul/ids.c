@@ -363,7 +363,8 @@ static bool has_searched_address(const struct id_search *s, const struct instanc
 static enum id_rank rank_by_server(const struct id_search *s, const struct instance *i)
 {
     const struct http_server *server = s->call->server;
-    bool is_own = server->nodes != NULL && cstr_equal(attribute_text(i->spec, ATTRIBUTE_CLIENT), s->call->client);
+    const char *client = attribute_text(i->spec, ATTRIBUTE_CLIENT);
+    bool is_own = server->nodes != NULL && cstr_equal(client, consul_client_id(s->call));
     if (consul_is_on_server(server, i))
         return is_own ? RANK_OWN_HERE : RANK_HERE;
     if (s->address != NULL && !has_searched_address(s, i)) /* The client may register several hosts, one per node. */
@@ -375,25 +376,13 @@ static enum id_rank rank_by_server(const struct id_search *s, const struct insta
     return is_plain ? RANK_NONE : RANK_NO_NODE;
 }
 
-/* Returns true if the caller may have registered the instance from another address. The host of a cluster node is known
- * by its name, so it is never taken for that of another node. */
-static bool may_be_same_host(const struct http_call *call, const struct instance *i)
-{
-    const struct http_server *server = call->server;
-    if (consul_is_external(i))
-        return false;
-    if (attribute_count(i->spec, ATTRIBUTE_NODE) == 0 || !consul_is_server(server, consul_client_host(call)))
-        return true;
-    return !consul_is_server(server, consul_registrant_host(server, i));
-}
-
 /* Ranks an instance if each host is an agent. */
 static enum id_rank rank_by_host(const struct id_search *s, const struct instance *i)
 {
     if (consul_is_on_agent(s->call, i))
         return consul_is_on_server(s->call->server, i) ? RANK_OWN_HERE : RANK_OWN_OTHER_NODE;
     bool has_same_endpoint = has_searched_address(s, i) && i->spec->port == number_at_start(s->port);
-    if (has_same_endpoint && !host_is_loopback(s->address) && may_be_same_host(s->call, i))
+    if (has_same_endpoint && !host_is_loopback(s->address) && consul_may_be_same_host(s->call, i))
         return RANK_SAME_ENDPOINT;
     if (consul_has_agent_address(s->call, i))
         return RANK_AT_CALLER;
@@ -433,7 +422,7 @@ static void consider_candidate(struct id_search *s, struct instance *i)
 {
     const struct http_call *call = s->call;
     enum id_rank rank = rank_of(s, i);
-    bool may_be_sole = s->accepts_sole && !s->is_ambiguous[RANK_SOLE] && may_be_same_host(call, i);
+    bool may_be_sole = s->accepts_sole && !s->is_ambiguous[RANK_SOLE] && consul_may_be_same_host(call, i);
     if (rank == RANK_NONE && !may_be_sole)
         return;
     uint16_t ignored;
@@ -579,7 +568,7 @@ struct instance *http_ids_check_or_sole(const struct http_call *call, const char
 
 bool http_ids_knows_client(const struct http_call *call)
 {
-    return rebuild_and_find(call->server->ids, ENTRY_NODE, call->client) != NULL;
+    return rebuild_and_find(call->server->ids, ENTRY_NODE, consul_client_id(call)) != NULL;
 }
 
 struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)

@@ -87,6 +87,33 @@ static bool parse_forwarded_for(const char *header, char out[IP_ADDRESS_TEXT_MAX
     return true;
 }
 
+/* Returns true if call->client stands for a different host at the other cluster nodes. */
+static bool is_from_guest(const struct http_call *call)
+{
+    struct http_server *s = call->server;
+    if (s->nodes == NULL || s->nodes->is_one_host || s->is_guest_address == NULL)
+        return false;
+    if (!s->is_guest_address(s, call->client) || consul_is_server(s, host_at(s, call->client)))
+        return false;
+    const char *peer = call->request->peer;
+    return peer == NULL || s->is_guest_address(s, peer); /* A proxy on another host forwards for its own guests. */
+}
+
+/* Sets call->guest. A hash stands in for a node name that does not fit into ATTRIBUTE_CLIENT. */
+static void name_guest(struct http_call *call)
+{
+    const char *node = call->server->node;
+    char hash[sizeof("0123456789abcdef")];
+    size_t len = strlen(call->client) + strlen(GUEST_SEPARATOR);
+    if (len + strlen(node) >= sizeof(call->guest)) {
+        snprintf(hash, sizeof(hash), "%016" PRIx64, hash_text(node, 0));
+        node = hash;
+    }
+    strcpy(call->guest, call->client); /* A canonical address has at most 39 characters, which leaves room. */
+    strcat(call->guest, GUEST_SEPARATOR);
+    snprintf(call->guest + len, sizeof(call->guest) - len, "%s", node);
+}
+
 void consul_identify_client(struct http_call *call)
 {
     const struct http_request *request = call->request;
@@ -94,13 +121,21 @@ void consul_identify_client(struct http_call *call)
         CSTR_COPY(call->client, cstr_or_empty(request->peer));
     if (host_is_loopback(call->client))
         call->client[0] = '\0';
+    call->guest[0] = '\0';
+    if (is_from_guest(call))
+        name_guest(call);
+}
+
+const char *consul_client_id(const struct http_call *call)
+{
+    return call->guest[0] != '\0' ? call->guest : call->client;
 }
 
 const char *consul_client_host(const struct http_call *call)
 {
     if (call->client[0] == '\0')
         return call->server->node;
-    return host_at(call->server, call->client);
+    return host_at(call->server, consul_client_id(call));
 }
 
 const char *consul_agent_name(const struct http_call *call)
@@ -168,9 +203,13 @@ const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TE
     const char *address = spec_meta(i->spec, META_NODE_ADDRESS);
     if (address == NULL)
         address = attribute_text(i->spec, ATTRIBUTE_HOST_ADDRESS);
-    if (address == NULL)
-        address = attribute_text(i->spec, ATTRIBUTE_CLIENT);
-    return address != NULL ? address : spec_target(i->spec, NULL, buffer);
+    if (address != NULL)
+        return address;
+    const char *client = attribute_text(i->spec, ATTRIBUTE_CLIENT);
+    if (client == NULL)
+        return spec_target(i->spec, NULL, buffer);
+    cstr_copy_until(buffer, ADDRESS_TEXT_MAX, client, GUEST_SEPARATOR);
+    return buffer;
 }
 
 bool consul_is_on_server(const struct http_server *s, const struct instance *i)
@@ -183,7 +222,33 @@ bool consul_is_on_agent(const struct http_call *call, const struct instance *i)
     const struct http_server *s = call->server;
     if (!s->has_agent_per_host)
         return consul_is_on_server(s, i);
-    return !consul_is_external(i) && strcmp(consul_registrant_host(s, i), consul_client_host(call)) == 0;
+    if (consul_is_external(i))
+        return false;
+    const char *host = consul_registrant_host(s, i);
+    /* The instances of a guest's rollcall agent, and those from release 1.1, record only its address. */
+    if (call->guest[0] != '\0' && strcmp(host, call->client) == 0)
+        return consul_is_on_server(s, i);
+    return strcmp(host, consul_client_host(call)) == 0;
+}
+
+/* Returns the server that runs on `host`, or `called` if the host is a guest, or NULL for a remote host. */
+static const char *home_of(const struct http_server *s, const char *host, const char *called)
+{
+    if (strstr(host, GUEST_SEPARATOR) != NULL)
+        return called;
+    return consul_is_server(s, host) ? host : NULL;
+}
+
+bool consul_may_be_same_host(const struct http_call *call, const struct instance *i)
+{
+    const struct http_server *s = call->server;
+    if (consul_is_external(i))
+        return false;
+    if (attribute_count(i->spec, ATTRIBUTE_NODE) == 0)
+        return true;
+    const char *of_caller = home_of(s, consul_client_host(call), s->node);
+    const char *of_instance = home_of(s, consul_registrant_host(s, i), server_of(s, i));
+    return of_caller == NULL || of_instance == NULL || strcmp(of_caller, of_instance) == 0;
 }
 
 bool consul_has_agent_address(const struct http_call *call, const struct instance *i)
@@ -191,6 +256,8 @@ bool consul_has_agent_address(const struct http_call *call, const struct instanc
     const char *address = consul_agent_address(call);
     struct override_host host;
     if (host_is_loopback(address)) /* Every host has that address. */
+        return false;
+    if (call->guest[0] != '\0' && !consul_may_be_same_host(call, i))
         return false;
     return override_host_parse(address, &host, NULL) == 0 && override_host_has(&host, i);
 }

@@ -2,6 +2,8 @@
  *
  * Consul's clients assume one agent per host. With [http] agent_per_host, each calling host is therefore an agent, and
  * otherwise each server is. A host goes by the name of the server that runs on it, or else by its IP address.
+ * A guest, which is a container or virtual machine behind a bridge of a cluster node, goes by ADDRESS@NODE, because the
+ * guests of other nodes have the same addresses.
  *
  *     instance                         node                            agent with agent_per_host
  *     from catalog/register            the one that the request names  none
@@ -29,8 +31,9 @@ bool consul_is_server(const struct http_server *s, const char *name); /* this se
 
 /* ── the caller ── */
 
-/* Sets call->client from X-Forwarded-For or else the source address. */
+/* Sets call->client and call->guest from X-Forwarded-For or else the source address. */
 void consul_identify_client(struct http_call *call);
+const char *consul_client_id(const struct http_call *call);   /* the value for ATTRIBUTE_CLIENT, or "" */
 const char *consul_client_host(const struct http_call *call); /* the name of the calling host */
 const char *consul_agent_name(const struct http_call *call);  /* the name of the agent that the request addresses */
 const char *consul_agent_address(const struct http_call *call);
@@ -50,6 +53,9 @@ const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TE
 bool consul_is_on_server(const struct http_server *s, const struct instance *i);
 /* Returns true if the instance belongs to the agent that the request addresses. */
 bool consul_is_on_agent(const struct http_call *call, const struct instance *i);
+/* Returns true if the caller may have registered the instance from another address. A cluster node's host and its
+ * guests are never taken for those of another node. */
+bool consul_may_be_same_host(const struct http_call *call, const struct instance *i);
 /* Returns true if the instance has the address of that agent, or a host name that resolves to it. */
 bool consul_has_agent_address(const struct http_call *call, const struct instance *i);
 

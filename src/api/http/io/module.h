@@ -3,6 +3,7 @@
 #define API_HTTP_IO_MODULE_H
 
 #include "control/core/core.h"
+#include "platform/net/hostnet/hostnet.h"
 #include "platform/net/sockets.h"
 #include "control/notify/io/module.h"
 #include "nameserver/querylog/querylog.h"
@@ -23,7 +24,8 @@ struct http_module_deps {
     struct querylog *querylog;
     struct answer_reader *reader; /* the control thread's access to the published snapshot */
     const char *node_name;
-    const char *node_address;      /* changes with MODULE_DEFAULT_ADDRESS_CHANGED */
+    const char *node_address; /* changes with MODULE_DEFAULT_ADDRESS_CHANGED */
+    const struct hostnet *hostnet;
     const struct node_list *nodes; /* NULL on a standalone server */
 };
 

@@ -140,6 +140,16 @@ void httpd_setting_changed(struct httpd *h, const struct registry_setting *setti
 
 /* ── hosts that use the same Consul ID ── */
 
+static bool is_guest_address(struct http_server *s, const char *address)
+{
+    const struct httpd *h = CONTAINER_OF(s, struct httpd, server);
+    struct address a;
+    if (address_parse(address, &a, NULL) != 0)
+        return false;
+    const struct hostnet_ip ip = hostnet_ip(a.has_v6, a.has_v6 ? a.v6 : a.v4);
+    return hostnet_is_guest(h->hostnet, &ip);
+}
+
 /* Returns true if the server is one agent for all hosts, and the operator has not chosen that. */
 static bool warns_of_conflicts(const struct httpd *h)
 {
@@ -254,6 +264,7 @@ int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct er
     h->output = main_loop_slices(deps->main_loop, SLICES_OUTPUT);
     h->handshakes = (struct handshakes){h->loop, main_loop_slices(deps->main_loop, SLICES_HANDSHAKE), peer_handshake};
     h->core = deps->core;
+    h->hostnet = deps->hostnet;
     h->operators = deps->daemon.operators;
     h->key = random_u64();
     h->server = (struct http_server){
@@ -275,6 +286,7 @@ int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct er
                 .not_ready_reason = deps->daemon.not_ready,
                 .is_joining = &deps->role->is_joining},
         .on_conflict = on_conflict,
+        .is_guest_address = is_guest_address,
     };
     listeners_init(&h->listeners, h->loop,
                    &(struct listeners_callbacks){.accepted = peer_accepted, .refused = peer_refused, .arg = h});

@@ -74,6 +74,7 @@ struct httpd {
     struct ev_loop *loop;
     struct slices *requests, *output;
     struct core *core;
+    const struct hostnet *hostnet;
     struct http_server server;
     struct operator_test operators;
     const struct config_http *config;

@@ -211,15 +211,7 @@ static int refresh_guard(struct probes *p, struct err *e)
 /* Returns whether the address leads to this host, or to its containers or virtual machines. */
 static bool is_host_local(const struct hostnet *h, const struct hostnet_ip *ip)
 {
-    if (!hostnet_ip_is_routable(ip) || hostnet_find_address(h, ip) != NULL)
-        return true;
-    for (size_t i = 0; i < h->n_addresses; i++) {
-        const struct hostnet_address *a = &h->addresses[i];
-        if (hostnet_ip_shares_prefix(&a->ip, ip, a->prefix_len) &&
-            hostnet_role(h, hostnet_find_link(h, a->link)) == HOSTNET_GUEST)
-            return true;
-    }
-    return false;
+    return !hostnet_ip_is_routable(ip) || hostnet_find_address(h, ip) != NULL || hostnet_is_guest(h, ip);
 }
 
 /* Returns whether the job probes the port of another host's instance, at an address that differs here. */

@@ -74,7 +74,8 @@ static bool is_other_instance(const struct op *op)
     /* A remote client's instance, or one without a recorded node, is recognized at any node by its endpoint. */
     const char *old_node = attribute_text(old, ATTRIBUTE_NODE);
     bool can_change_node = old_node == NULL || attribute_count(old, ATTRIBUTE_CLIENT) > 0;
-    if (can_change_node && spec_same_endpoint(old, spec))
+    bool are_guests = spec_is_from_guest(old) && spec_is_from_guest(spec); /* Each node has the same addresses. */
+    if (can_change_node && !are_guests && spec_same_endpoint(old, spec))
         return false;
     bool has_same_client = cstr_equal(attribute_text(old, ATTRIBUTE_CLIENT), attribute_text(spec, ATTRIBUTE_CLIENT));
     if (op->is_id_per_client && !has_same_client && !spec_same_endpoint(old, spec))

@@ -191,6 +191,17 @@ enum hostnet_role hostnet_role(const struct hostnet *h, const struct hostnet_lin
     return HOSTNET_UPLINK;
 }
 
+bool hostnet_is_guest(const struct hostnet *h, const struct hostnet_ip *ip)
+{
+    for (size_t i = 0; i < h->n_addresses; i++) {
+        const struct hostnet_address *a = &h->addresses[i];
+        if (hostnet_ip_shares_prefix(&a->ip, ip, a->prefix_len) &&
+            hostnet_role(h, hostnet_find_link(h, a->link)) == HOSTNET_GUEST)
+            return true;
+    }
+    return false;
+}
+
 bool hostnet_is_tunnel(const struct hostnet *h, unsigned index)
 {
     const struct hostnet_link *link = hostnet_find_link(h, index);

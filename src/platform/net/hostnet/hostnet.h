@@ -99,6 +99,8 @@ bool hostnet_has_address(const struct hostnet *h, bool is_v6, const uint8_t *byt
 /* Returns the directly connected network of an address. */
 struct config_network hostnet_network(const struct hostnet_address *address);
 enum hostnet_role hostnet_role(const struct hostnet *h, const struct hostnet_link *link);
+/* Returns true if the address is in the network of an interface that has the role HOSTNET_GUEST. */
+bool hostnet_is_guest(const struct hostnet *h, const struct hostnet_ip *ip);
 /* Returns true if an interface with this index exists and has the role HOSTNET_TUNNEL. */
 bool hostnet_is_tunnel(const struct hostnet *h, unsigned index);
 

@@ -1,6 +1,7 @@
 """Each calling host is a Consul agent of its own. X-Forwarded-For stands for the hosts, and host 0 is the server's."""
 
 import concurrent.futures
+import contextlib
 import itertools
 import json
 import os
@@ -10,6 +11,7 @@ import pytest
 import consul_hosts
 from certificates import reload
 from consul_hosts import ADDRESSES, EXPORTER, SHARED_IDS, TTL, named, parsed, passing
+from hosts import Hosts
 from http_client import http_request
 from listing import listed
 from waiting import wait_until
@@ -140,6 +142,38 @@ def test_a_host_learns_that_it_has_lost_its_instance(server):
     assert call(1, "PUT", "agent/service/deregister/web-80")[0] == 200
     register(call, 3, at=1)  # One client calls from a pool of addresses.
     assert call(1, "PUT", "agent/check/pass/service:web-80")[0] == 200
+
+
+@needs_root
+@pytest.mark.seconds(120)
+def test_containers_of_two_nodes_have_the_same_address(cluster):
+    def call(n, method, path, body=None, source="172.17.0.2"):
+        with network[n]:
+            http_request(c[n], "GET", "/v1/catalog/services?consistent")
+            headers = {"X-Forwarded-For": source}
+            return parsed(*http_request(c[n], method, f"/v1/{path}", body and json.dumps(body), None, headers))
+
+    with contextlib.closing(Hosts(2)) as network, network[0]:
+        c = cluster(nodes=0, hosts=[network[0]], options={"registry.insecure": "yes"})
+        for host in network:
+            host.run("ip", "link", "add", "docker0", "up", "type", "bridge")
+            host.run("ip", "address", "add", "172.17.0.1/16", "dev", "docker0")
+            with host:
+                c.add(f"n{host.number}", registry=f"{host.address}:5380")
+        for n in 0, 1:
+            assert call(n, "GET", "agent/services")[1] == {}
+            assert call(n, "PUT", "agent/service/register", {"Name": "web", "Port": 80})[0] == 200
+        nodes = sorted((entry["Node"], entry["Address"]) for entry in call(0, "GET", "catalog/service/web")[1])
+        assert nodes == [("172.17.0.2@n0", "172.17.0.2"), ("172.17.0.2@n1", "172.17.0.2")]
+        for other in "127.0.0.1", "172.17.0.3":
+            assert call(0, "GET", "agent/services", source=other)[1] == {}
+        for _ in range(2):
+            assert call(1, "PUT", "agent/service/deregister/web")[0] == 200
+        assert list(call(0, "GET", "agent/services")[1]) == ["web"]
+
+        assert call(0, "PUT", "agent/service/register", {"Name": "db"}, source="10.77.0.9")[0] == 200
+        assert list(call(1, "GET", "agent/services", source="10.77.0.9")[1]) == ["db"]
+        assert c.stop() == []
 
 
 def test_instances_of_an_earlier_release_keep_working(server, old_release):
