@@ -431,7 +431,9 @@ struct inventory *inventory_new(const struct inventory_options *o, uint64_t now_
         .allow_permanent = true, .max_services = UINT32_MAX, .max_instances = 1, .expiry_slice = EXPIRY_SLICE};
     struct inventory *v = xmalloc(sizeof(*v));
     *v = (struct inventory){.options = *o, .now_ms = now_ms};
-    CSTR_COPY(v->host.name, o->host_name);
+    CSTR_COPY_UNTIL(v->host.name, o->host_name, ".");
+    bool is_usable = node_name_is_valid(o->host_name) && strcmp(v->host.name, "localhost") != 0;
+    CSTR_COPY(v->host.node, is_usable ? o->host_name : "localhost");
     list_init(&v->sources);
     effects_init(&v->effects);
     xmap_init(&v->instances);

@@ -249,7 +249,7 @@ static void edit_registered(struct spec_input *in, const void *parts)
     set_target(in, p);
     in->source = p->source;
     in->holder = NULL; /* The lease client adds the agent's. */
-    in->host_name = node_name_is_valid(p->host->name) ? p->host->name : "localhost"; /* The server then names it. */
+    in->host_name = p->host->node;
     in->host_address = p->host_address;
     in->meta = p->meta;
     in->n_meta = p->n_meta;
@@ -306,7 +306,8 @@ static int derive_probed(const struct local_instance *i, const struct agent_host
 
 int local_derive(struct local_instance *i, const struct agent_host *host, struct err *e)
 {
-    static const struct agent_host stand_in = {.address = SOURCE_HOST_ADDRESS, .suffix = "00000000"};
+    static const struct agent_host stand_in = {
+        .node = "localhost", .address = SOURCE_HOST_ADDRESS, .suffix = "00000000"};
     bool is_trial = host->address[0] == '\0';
     if (is_trial)
         host = &stand_in;

@@ -9,7 +9,8 @@
 #include "base/map.h"
 
 struct agent_host {
-    char name[NODE_NAME_MAX + 1];
+    char name[NODE_NAME_MAX + 1];   /* up to the first dot */
+    char node[NODE_NAME_MAX + 1];   /* the whole name, or "localhost" to let the server name the Consul node */
     char address[ADDRESS_TEXT_MAX]; /* "" while it is unknown */
     char suffix[AGENT_SUFFIX_LEN + 1];
 };

@@ -18,6 +18,7 @@
 #include "agent/io/uplink.h"
 #include "base/io/clock.h"
 #include "base/log.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "model/registry/check.h"
 #include "platform/sys/random.h"
@@ -26,7 +27,8 @@
 struct agent {
     struct cli cli;
     struct agent_options options;
-    char host_name[HOST_NAME_LEN_MAX + 1];
+    char full_host_name[HOST_NAME_LEN_MAX + 1];
+    char host_name[HOST_NAME_LEN_MAX + 1]; /* up to the first dot */
     uint64_t identity;
     struct identity_lock default_lock; /* held without --address, so that a second agent fails even without a server */
     struct identity_lock address_lock; /* held once the address is known */
@@ -47,9 +49,9 @@ struct agent {
 
 static void find_host_name(struct agent *a)
 {
-    if (gethostname(a->host_name, sizeof(a->host_name) - 1) != 0 || a->host_name[0] == '\0')
-        strcpy(a->host_name, "localhost");
-    a->host_name[strcspn(a->host_name, ".")] = '\0';
+    if (gethostname(a->full_host_name, sizeof(a->full_host_name) - 1) != 0 || a->full_host_name[0] == '\0')
+        strcpy(a->full_host_name, "localhost");
+    CSTR_COPY_UNTIL(a->host_name, a->full_host_name, ".");
 }
 
 /* Returns 0, or ERR_BLOCKED if another agent has the same IDs. `address` is NULL while it is unknown. */
@@ -150,7 +152,7 @@ static int start(struct agent *a, struct err *e)
 {
     find_host_name(a);
     a->identity = identity_find(a->host_name, a->options.services);
-    const struct inventory_options o = {.host_name = a->host_name,
+    const struct inventory_options o = {.host_name = a->full_host_name,
                                         .identity = a->identity,
                                         .seed = random_u64(),
                                         .on_status = log_status,

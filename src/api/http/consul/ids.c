@@ -203,6 +203,9 @@ static void index_instance(struct http_ids *ids, struct instance *i)
     const char *node = recorded_node(spec);
     if (node != NULL)
         add_entry(ids, i, ENTRY_NODE, node);
+    node = consul_keeper_address(spec); /* It names the node if the server rejects the HOST_NAME. */
+    if (node != NULL && strcmp(node, recorded_node(spec)) != 0)
+        add_entry(ids, i, ENTRY_NODE, node);
     node = spec_local_node(spec);
     if (node != NULL)
         add_entry(ids, i, ENTRY_AGENT, node);
@@ -577,15 +580,19 @@ struct instance *http_ids_agent_instance(struct http_ids *ids, const char *node)
     return e != NULL ? e->instance : NULL;
 }
 
+static bool names_its_node(const struct http_server *s, const struct consul_id_entry *e)
+{
+    if (e->kind != ENTRY_NODE || strcmp(consul_node_name(s, e->instance), e->text) != 0)
+        return false;
+    return consul_is_external(e->instance) || !consul_is_server(s, e->text);
+}
+
 /* Returns the instance of the first entry from `e` on whose text is the name of its node, or NULL. */
 static struct instance *first_on_node(const struct http_server *s, const struct consul_id_entry *e)
 {
-    for (; e != NULL; e = next_entry(e)) {
-        if (consul_is_external(e->instance))
+    for (; e != NULL; e = next_entry(e))
+        if (names_its_node(s, e))
             return e->instance;
-        if (!consul_is_server(s, e->text) && strcmp(consul_node_name(s, e->instance), e->text) == 0)
-            return e->instance;
-    }
     return NULL;
 }
 
@@ -597,7 +604,7 @@ struct instance *http_ids_node_instance(const struct http_server *s, const char 
 struct instance *http_ids_node_next(const struct http_server *s, const struct instance *i)
 {
     MAP_FOR_EACH_HASH (struct consul_id_entry, e, &s->ids->by_instance, by_instance, hash_of_instance(s->ids, i))
-        if (e->instance == i && e->kind == ENTRY_NODE)
+        if (e->instance == i && names_its_node(s, e))
             return first_on_node(s, next_entry(e));
     return NULL;
 }

@@ -166,12 +166,19 @@ static const char *server_of(const struct http_server *s, const struct instance 
     return i->owner != NULL ? i->owner->name : s->node;
 }
 
+const char *consul_keeper_address(const struct instance_spec *spec)
+{
+    bool is_from_agent = attribute_count(spec, ATTRIBUTE_HOST_NAME) > 0 && spec_has_keeper(spec);
+    if (!is_from_agent || !keeper_host_is_remote(spec_keeper_host(spec)))
+        return NULL;
+    return spec_keeper_host(spec);
+}
+
 const char *consul_registrant_host(const struct http_server *s, const struct instance *i)
 {
-    const char *address = attribute_text(i->spec, ATTRIBUTE_CLIENT);
-    bool is_from_agent = attribute_count(i->spec, ATTRIBUTE_HOST_NAME) > 0 && spec_has_keeper(i->spec);
-    if (is_from_agent && keeper_host_is_remote(spec_keeper_host(i->spec)))
-        address = spec_keeper_host(i->spec);
+    const char *address = consul_keeper_address(i->spec);
+    if (address == NULL)
+        address = attribute_text(i->spec, ATTRIBUTE_CLIENT);
     if (address == NULL || host_is_loopback(address))
         return server_of(s, i);
     return host_at(s, address);

@@ -41,6 +41,8 @@ const char *consul_agent_address(const struct http_call *call);
 /* ── instances ── */
 
 bool consul_is_external(const struct instance *i); /* true if it is on a node without an agent; accepts NULL */
+/* Returns the address from which `rollcall agent` on a remote host has registered the instance, or NULL. */
+const char *consul_keeper_address(const struct instance_spec *spec);
 /* Returns the name of the host that has registered the instance. If that is not recorded, its server stands in. */
 const char *consul_registrant_host(const struct http_server *s, const struct instance *i);
 /* Like consul_registrant_host, for an instance that has been removed. */

@@ -246,16 +246,30 @@ def test_the_node_of_an_agents_instance_is_its_host(server, start_agent, tmp_pat
     services = [EXPORTER, {"name": "vip", "address": "192.0.2.1"}]
     (tmp_path / "services.d/a.json").write_text(json.dumps({"services": services}))
     for n, address in ADDRESSES.items():
-        start_agent(s, "--address", address, through=named(f"app{n}"))
-    expected = [(f"app{n}", address) for n, address in ADDRESSES.items()]
+        start_agent(s, "--address", address, through=named(f"app.dc{n}"))
+    expected = [(f"app.dc{n}", address) for n, address in ADDRESSES.items()]
 
     def nodes(path):
         return sorted((entry["Node"], entry["Address"]) for entry in call(0, "GET", path)[1])
 
     wait_until(lambda: nodes("catalog/service/node-exporter") == nodes("catalog/service/vip") == expected)
     assert nodes("catalog/nodes") == [*expected, ("srv", "127.0.0.1")]
-    assert len(call(0, "GET", "catalog/node/app2")[1]["Services"]) == 2
-    assert [check["CheckID"] for check in call(0, "GET", "health/node/app2")[1]] == ["serfHealth"]
+    assert len(call(0, "GET", "catalog/node/app.dc2")[1]["Services"]) == 2
+    assert [check["CheckID"] for check in call(0, "GET", "health/node/app.dc2")[1]] == ["serfHealth"]
+
+
+@needs_root
+def test_an_agent_without_a_name_of_its_own_is_in_the_catalog(server, start_agent, tmp_path):
+    (tmp_path / "services.d").mkdir(mode=0o755)
+    (tmp_path / "services.d/a.json").write_text(json.dumps({"service": EXPORTER}))
+    with contextlib.closing(Hosts(2)) as network, network[0]:
+        s = server(registry=f"{network[0].address}:5380", options={"server.id": "srv", "registry.insecure": "yes"})
+        call = caller(s)
+        with network[1]:
+            start_agent(s, "--address", ADDRESSES[1], through=named("localhost"))
+        wait_until(lambda: passing(call, "node-exporter") == [1])
+        assert [node["Node"] for node in call(0, "GET", "catalog/nodes")[1]] == ["srv", ADDRESSES[1]]
+        assert len(call(0, "GET", f"catalog/node/{ADDRESSES[1]}")[1]["Services"]) == 1
 
 
 def test_a_token_cannot_pose_as_a_server_or_another_host(server, access):
