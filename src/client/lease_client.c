@@ -261,6 +261,8 @@ int lease_client_tend(struct lease_client *c, struct err *e)
     }
     if (reply.number > 0)
         c->heartbeat_ms = sent_ms + (uint64_t)reply.number;
+    if (c->due_ms > c->heartbeat_ms && c->due_ms != UINT64_MAX)
+        c->due_ms -= (c->due_ms - c->heartbeat_ms) % HEARTBEAT_BATCH_MS;
     reply_fini(&reply);
     return 0;
 }

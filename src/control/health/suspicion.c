@@ -17,8 +17,7 @@
 
 #define HEARTBEAT_MS        500
 #define UNUSED_HEARTBEAT_MS 5000 /* For a client that has no watch. */
-#define BATCH_MS            250 /* Heartbeats are due on multiples of this, because most of their cost is the wakeup. */
-#define LATE_MS             300 /* Allows for one retransmission of a heartbeat. */
+#define LATE_MS             300  /* Allows for one retransmission of a heartbeat. */
 /* Heartbeats have a budget of their own, which counts them as adaptive checks on a faster clock. This cost makes it
  * 250 heartbeats a second. */
 #define HEARTBEAT_COST      12
@@ -340,7 +339,7 @@ uint32_t suspicions_heartbeat(struct suspicions *s, uint64_t client_key, uint64_
     if (!was_on_time)
         budget_charge(client->account, BUDGET_ADAPTIVE, 0, HEARTBEAT_COST);
     uint64_t due_ms = now_ms + MAX(HEARTBEAT_MS, budget_min_interval_ms(client->account) / HEARTBEAT_SPEEDUP);
-    due_ms = (due_ms + BATCH_MS / 2) / BATCH_MS * BATCH_MS;
+    due_ms = (due_ms + HEARTBEAT_BATCH_MS / 2) / HEARTBEAT_BATCH_MS * HEARTBEAT_BATCH_MS;
     wheel_arm(&s->heartbeats, &client->late, due_ms + LATE_MS);
     if (!was_on_time)
         note_return(s, client);

@@ -11,6 +11,9 @@
 #include "base/err.h"
 #include "model/spec/address.h"
 
+/* A server asks for heartbeats on multiples of this time, and clients move their renewals to the same moments, because
+ * most of the cost of either is the server's wakeup. */
+#define HEARTBEAT_BATCH_MS    250
 #define RENEW_TIMEOUT_DEFAULT "10" /* seconds; for the clients that keep renewing */
 #define SOURCE_MAX            200  /* bytes */
 #define KEEPER_MAX            160  /* bytes */
