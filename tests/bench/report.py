@@ -17,7 +17,7 @@ project's own load generators have a resolution of 3 to 6 %.
 """
 ORDER = ("Query paths", "Answers", "Forwarding", "Renewals", "Comparison with the previous release", "Checks",
          "Silent clients", "Scale", "Store", "Cluster", "Large cluster", "Import and export", "Import from Consul",
-         "HTTP", "Agent", "Control thread", "Failover", "Virtual addresses")
+         "HTTP", "Agent", "Idle agents", "Control thread", "Failover", "Virtual addresses")
 
 
 def quartiles(values):

@@ -182,7 +182,7 @@ def text(plan, results):
 
 
 def svg(plan, results):
-    titles = systems(plan, with_cluster=True)
+    titles = [title for title in systems(plan, with_cluster=True) if title != CLUSTER_AGENT]  # for lack of room
     panels = {heading: {title: min(median(results.dns[event, check, title]), plan.seconds) for title in titles}
               for (event, check), heading in CHART_PANELS.items()}
     return chart.bars("Time until DNS follows a change of one backend, in seconds (lower is better)", titles, panels)
