@@ -17,7 +17,7 @@ COMMANDS = (
     "ALERTS", "ALERTS DISMISS web",
     "SILENCE web 1h", "SILENCE", "PING", "AUTH token", "HELLO 3", "INFO", "HELP", "QUIT", "ECHO x", "RESET",
     "CLIENT ID", "SELECT 0", "CONFIG GET *", "COMMAND DOCS", "NODE 1 n2 token", "PEER 1 RENEW web i0", "FLUSH",
-    "SHARED", "AGENT qblyb9kf", "FORGET n2", "TOKEN LIST", "TOKEN CLIENTS")
+    "SHARED", "AGENT qblyb9kf", "FORGET n2", "TOKEN LIST", "TOKEN CLIENTS", "HEARTBEAT h1")
 
 # These make the publisher build responses, which it then keeps up to date. They run after the other requests.
 LAST_COMMANDS = ("PICK web", "PICK web TAG blue", "EXPLAIN web")
