@@ -59,11 +59,13 @@ static int run_program(const char *const *argv, const struct buf *input, struct 
     struct buf reason = {0};
     int status = -1, rc = 0;
     pid_t pid = -1;
-    if (in >= 0 && out >= 0 && errors >= 0 && pwrite(in, input->data, input->len, 0) == (ssize_t)input->len)
+    bool has_files = in >= 0 && out >= 0 && errors >= 0;
+    if (has_files && pwrite(in, input->data, input->len, 0) == (ssize_t)input->len)
         pid = fork();
     if (pid == 0)
         exec_program(argv, in, out, errors);
-    bool has_run = pid > 0 && waitpid(pid, &status, 0) == pid && read_back(out, output) && read_back(errors, &reason);
+    bool has_exited = pid > 0 && waitpid(pid, &status, 0) == pid;
+    bool has_run = has_exited && read_back(out, output) && read_back(errors, &reason);
     const char *text = has_run ? xbuf_cstr(&reason) : strerror(errno);
     if (!has_run || status != 0)
         rc = err_set(e, ERR_UNAVAILABLE, "%s failed: %.*s", argv[0], (int)strcspn(text, "\n"), text);

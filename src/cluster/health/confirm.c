@@ -34,7 +34,7 @@
 #define TRANSIT_MS       500    /* Allowance for the request and the verdict, in addition to the probe's timeout. */
 #define CONNECT_MS       1500   /* For an adaptive check: two SYNs, and a verdict before the owner's retries end. */
 #define EARLY_MS         3000   /* Lifetime of an early verdict. */
-#define PORT_FINGERPRINT 0      /* Stands for that SYN. The request's serial is the key of the suspicion. */
+#define PORT_FINGERPRINT 0      /* Requests the SYN for a suspicion, whose key is the request's serial. */
 #define ALERT_MS         300000 /* The alert about a partition lasts this long after the latest refuted failure. */
 
 enum stage {

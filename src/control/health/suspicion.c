@@ -175,7 +175,8 @@ static bool is_kept_on_other_node(const struct instance *i)
 /* Starts the first probe if it is needed, which it is only on a node that may later have a reason for a burst. */
 static void consider_first_probe(struct suspicions *s, struct port_watch *w)
 {
-    if (w->phase != PHASE_IDLE || w->has_answered || w->was_probed || !is_up(w->instance))
+    bool is_untried = !w->has_answered && !w->was_probed;
+    if (w->phase != PHASE_IDLE || !is_untried || !is_up(w->instance))
         return;
     if (!wheel_is_armed(&w->client->late) && !is_kept_on_other_node(w->instance))
         return;
