@@ -405,8 +405,10 @@ static int authenticate(struct client *c, struct err *e)
         rc = client_call(c, (const char *const[]){"AUTH", password}, 2, &r, e);
     if (rc != 0)
         return rc;
-    if (r.type == REPLY_ERROR)
-        rc = err_set(e, reply_is_unavailable(&r) ? ERR_UNAVAILABLE : ERR_NOAUTH, "%s", r.text);
+    bool is_unneeded = c->options->has_local_token && reply_is_error(&r, "BADARG"); /* The server is open again. */
+    if (r.type == REPLY_ERROR && !is_unneeded)
+        rc = err_set(e, reply_is_unavailable(&r) ? ERR_UNAVAILABLE : ERR_NOAUTH, "%s (token file %s)", r.text,
+                     c->options->password_file);
     reply_fini(&r);
     return rc;
 }

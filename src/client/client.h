@@ -29,11 +29,12 @@ struct client_options {
     /* Comma-separated addresses of one or more cluster nodes: host:port, [v6]:port, host, unix:/path or /path.
      * Borrowed. */
     const char *server;
-    const char *password_file;      /* borrowed; NULL disables authentication */
-    const char *tls_ca;             /* borrowed; implies has_tls; read again for each connection */
-    bool has_tls;                   /* does not apply to Unix sockets */
-    uint32_t timeout_ms;            /* timeout for connecting to a server, and for each reply */
-    int interrupt_fd;               /* once readable, limits waits to CLIENT_INTERRUPT_MS; -1 if unused */
+    const char *password_file; /* borrowed; NULL disables authentication */
+    bool has_local_token; /* That file is the default one of client/settings.h, which an open server does not need. */
+    const char *tls_ca;   /* borrowed; implies has_tls; read again for each connection */
+    bool has_tls;         /* does not apply to Unix sockets */
+    uint32_t timeout_ms;  /* timeout for connecting to a server, and for each reply */
+    int interrupt_fd;     /* once readable, limits waits to CLIENT_INTERRUPT_MS; -1 if unused */
     const struct client_task *task; /* borrowed, or NULL */
     /* Additions to error messages; borrowed, or NULL. */
     const char *server_file; /* the file that lists `server`, for a failed connection */

@@ -13,6 +13,8 @@
 #include "base/text/cstr.h"
 #include "platform/config/io/file.h"
 
+static const char default_socket[] = "unix:" CLIENT_DEFAULT_SOCKET;
+
 /* Returns an environment variable, or NULL if it is unset or empty. */
 static const char *variable(const char *name)
 {
@@ -114,11 +116,42 @@ static bool find_credential(char path[PATH_BYTES + 1])
     return stat(path, &st) == 0 && st.st_size > 1;
 }
 
+/* Returns false, with a note, if the file is another user's. */
+static bool offer_token(struct client_settings *s, struct client_options *o, const char *path)
+{
+    if (access(path, R_OK) != 0 && errno == EACCES) {
+        snprintf(s->token_note, sizeof(s->token_note), "no token was sent, because this user may not read %s", path);
+        o->token_note = s->token_note;
+        return false;
+    }
+    CSTR_COPY(s->token_file, path);
+    o->password_file = s->token_file;
+    return true;
+}
+
+bool client_uses_own_server(const struct client_options *o)
+{
+    bool is_default = strcmp(o->server, CLIENT_DEFAULT_SERVER) == 0 || strcmp(o->server, default_socket) == 0;
+    return is_default && variable("ROLLCALL_CONFIG") == NULL;
+}
+
+/* A local token travels only through the Unix socket. Any user could listen on the TCP port while the server is down,
+ * and the server may come to require TLS there. */
+static void offer_local_token(struct client_settings *s, struct client_options *o)
+{
+    bool is_agent = s->section != NULL;
+    const char *path = is_agent ? LOCAL_TOKEN_FILE(LOCAL_AGENT) : LOCAL_TOKEN_FILE(LOCAL_ADMIN);
+    o->has_local_token = client_uses_own_server(o) && access(path, F_OK) == 0 && offer_token(s, o, path);
+    if (o->has_local_token)
+        o->server = default_socket;
+}
+
 /* Without the file's token, the command is anonymous, and the note explains that if the server refuses it. */
 static void choose_token(struct client_settings *s, struct client_options *o, const struct client_config *file)
 {
     o->password_file = s->overrides.token_file;
     o->token_note = NULL;
+    o->has_local_token = false;
     if (s->overrides.token_file != NULL)
         return;
     if (find_credential(s->token_file)) {
@@ -126,17 +159,11 @@ static void choose_token(struct client_settings *s, struct client_options *o, co
         return;
     }
     if (file->token_file == NULL)
-        return;
-    if (!may_send_token(o, file)) {
+        offer_local_token(s, o);
+    else if (may_send_token(o, file))
+        (void)offer_token(s, o, file->token_file);
+    else
         o->token_note = "no token was sent, because client.conf does not list this server";
-    } else if (access(file->token_file, R_OK) != 0 && errno == EACCES) {
-        snprintf(s->token_note, sizeof(s->token_note), "no token was sent, because this user may not read %s",
-                 file->token_file);
-        o->token_note = s->token_note;
-    } else {
-        CSTR_COPY(s->token_file, file->token_file);
-        o->password_file = s->token_file;
-    }
 }
 
 static void apply(struct client_settings *s, struct client_options *o, const struct client_config *file)
@@ -183,6 +210,6 @@ bool client_use_default_socket(struct client_options *o)
 {
     if (strcmp(o->server, CLIENT_DEFAULT_SERVER) != 0 || access(CLIENT_DEFAULT_SOCKET, W_OK) != 0)
         return false;
-    o->server = "unix:" CLIENT_DEFAULT_SOCKET;
+    o->server = default_socket;
     return true;
 }

@@ -6,6 +6,12 @@
 #include "client/client.h"
 #include "platform/config/client.h"
 
+/* The tokens that `rollcall token create` makes together with a server's first one, for the clients on that host. Each
+ * is in the file NAME.token, which only root can read. */
+#define LOCAL_ADMIN            "local-admin"
+#define LOCAL_AGENT            "local-agent"
+#define LOCAL_TOKEN_FILE(name) ROLLCALL_CONFIG_DIR "/" name ".token"
+
 /* What the command line and the environment set. NULL means unset. */
 struct client_overrides {
     const char *server, *token_file, *tls_ca;
@@ -39,6 +45,8 @@ void client_settings_reload(struct client_settings *s, struct client_options *o)
 /* Returns what has selected the servers: a file, "--server", "ROLLCALL_SERVER" or "default". */
 const char *client_settings_server_origin(const struct client_settings *s, const struct client_options *o);
 
+/* Returns true if `o` leads to this host's packaged server, and $ROLLCALL_CONFIG does not hide the host's settings. */
+bool client_uses_own_server(const struct client_options *o);
 /* Replaces the default address by the default Unix socket, on which the server can see the user's groups. Returns false
  * if `o` has another address, or the user cannot open that socket. */
 bool client_use_default_socket(struct client_options *o);

@@ -255,6 +255,10 @@ enum command_outcome command_fail_auth(struct command_call *call, const char *me
 {
     if (call->server->is_starting)
         return reply_starting(call);
+    if (!access_has_tokens(call->server->tokens))
+        return command_fail(call, ERR_NOAUTH,
+                            "the server needs a token, but has none; run on its host: "
+                            "sudo rollcall token create admin admin");
     return command_fail(call, ERR_NOAUTH, "%s", message);
 }
 

@@ -22,6 +22,8 @@ struct creation {
     bool is_admin;
     bool is_reused; /* The secret is from an earlier run with --output. */
     bool is_first;
+    bool equips_host; /* The first token brings the local tokens of client/settings.h with it. */
+    bool is_local;    /* It is one of those, and so not the command's result. */
 };
 
 int token_confirm(const struct token_args *args)
@@ -94,8 +96,10 @@ static int confirm_closing(const struct creation *c, const struct reply *state)
     int status = CLI_OK;
     xbuf_check(&text);
     if (text.len > 0) {
-        fputs("The first token closes the server to all clients without one.\n", stderr);
+        fputs("Once the server has a token, it refuses every client that has none.\n", stderr);
         screen_print_to(stderr, &text);
+        if (c->equips_host)
+            fputs("This does not concern the agent and root's commands on this host, which get tokens now.\n", stderr);
         status = token_confirm(c->args);
     }
     buf_fini(&text);
@@ -156,7 +160,9 @@ static int choose_client(struct creation *c)
     if (reply_is_unavailable(&state))
         status = fail_reply(&state); /* The server may be open, so it must not get the request unconfirmed. */
     c->is_first = state.type == REPLY_LIST && !reply_field_is_true(&state, "has_tokens");
-    if (c->is_first && c->is_admin)
+    c->equips_host =
+        c->is_first && geteuid() == 0 && client_uses_own_server(&c->client) && access(ROLLCALL_CONFIG_DIR, W_OK) == 0;
+    if (c->is_first && (c->is_admin || c->equips_host))
         status = confirm_closing(c, &state);
     reply_fini(&state);
     return status;
@@ -167,6 +173,8 @@ static int choose_client(struct creation *c)
 static int print_secret(const struct creation *c)
 {
     struct buf out = {0};
+    if (c->is_local)
+        return CLI_OK;
     if (c->cli->is_json) {
         struct json j = json_line(&out);
         json_text(&j, "name", c->args->name);
@@ -231,6 +239,36 @@ static int store(const struct creation *c)
     return status;
 }
 
+/* Creates a token for this host's clients. The file comes first, so that no secret is lost with a reply. One that
+ * exists is from an earlier store, since the server has no token. */
+static int store_local(const struct creation *first, const char *name, const char *rights, const char *path)
+{
+    const struct token_args args = {.name = name, .rights = rights, .output = path};
+    struct creation c = {.cli = first->cli, .args = &args, .client = first->client, .is_local = true};
+    (void)unlink(path);
+    int status = secret_generate(c.secret);
+    if (status == CLI_OK)
+        status = secret_write(path, c.secret);
+    return status == CLI_OK ? store(&c) : status;
+}
+
+/* Keeps root's commands and the agent working on a server that is about to refuse clients without a token. The
+ * requested token is then created with the first of these, and so needs no admin right itself. */
+static int equip_host(struct creation *c)
+{
+    int status = store_local(c, LOCAL_ADMIN, "admin", LOCAL_TOKEN_FILE(LOCAL_ADMIN));
+    if (status != CLI_OK)
+        return status;
+    c->client.password_file = LOCAL_TOKEN_FILE(LOCAL_ADMIN);
+    c->is_first = false;
+    status = store_local(c, LOCAL_AGENT, "write=*", LOCAL_TOKEN_FILE(LOCAL_AGENT));
+    if (status != CLI_OK)
+        return cli_fail(status, "the agent needs a token; run: rollcall token create %s 'write=*' --output %s",
+                        LOCAL_AGENT, LOCAL_TOKEN_FILE(LOCAL_AGENT));
+    return cli_fail(CLI_OK, "clients now need a token. On this host, root's commands use %s, and the agent uses %s",
+                    LOCAL_TOKEN_FILE(LOCAL_ADMIN), LOCAL_TOKEN_FILE(LOCAL_AGENT));
+}
+
 /* Takes the secret from the file of --output if that has one, and otherwise generates it. */
 static int choose_secret(struct creation *c)
 {
@@ -256,6 +294,8 @@ static int create_in_store(struct creation *c)
         status = token_confirm_replacement(c->cli, c->args);
     if (status == CLI_OK && c->args->output != NULL && !c->is_reused)
         status = secret_write(c->args->output, c->secret);
+    if (status == CLI_OK && c->equips_host)
+        status = equip_host(c);
     if (status != CLI_OK)
         return status;
     return store(c);

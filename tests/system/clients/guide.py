@@ -71,6 +71,12 @@ class Terminal:
         self.run(f'{PRELUDE}\nPATH={os.path.dirname(os.environ["ROLLCALL"])}:/usr/local/bin:$PATH')
         self.write("/usr/local/bin/systemctl", SYSTEMCTL)
 
+    def use_default_client_settings(self):
+        """ROLLCALL_CONFIG also hides the local tokens, so this links the build's own directory instead."""
+        self.run(r"""etc=$(sed -n 's/^etc=//p' "${ROLLCALL%/*}/rollcall-cluster")
+            [ $etc = /etc/rollcall ] || { mount -t tmpfs none ${etc%/*} && ln -s /etc/rollcall $etc; }""")
+        self.run("unset ROLLCALL_CONFIG; export XDG_CONFIG_HOME=$PWD")
+
     def prints(self, command, expected):
         """Returns whether the command succeeds with the expected output, in which "..." matches any text."""
         code = re.sub(r"(^|\s)# .*", "", command, flags=re.M)

@@ -78,12 +78,12 @@ def test_getting_started(guide):
 
 @pytest.mark.extended
 def test_access_control(terminal, guide):
+    terminal.use_default_client_settings()
     terminal.start_server()
-    guide.run("rollcall token list")
+    guide.run("sudo rollcall token list")
     terminal.run("! rollcall --token-file shop.token register db 10.0.0.1 1")
     guide.run("sudo rm /etc/rollcall/rescue")
-    terminal.run("! rollcall ls")
-    terminal.run("export ROLLCALL_TOKEN_FILE=new-admin.token")
+    terminal.run("! rollcall --token-file rescue.token ls && rollcall --token-file new-admin.token token list")
     terminal.run("rollcall --token-file new.token register web 10.0.0.5 80 --id a --ttl 0")
     terminal.run('curl -f -X DELETE -H "X-Consul-Token: $(cat new.token)" 127.0.0.1:8500/v1/instances/web/a')
     event = guide.take("event=deregistered")
