@@ -78,8 +78,10 @@ retry() {
     done
 }
 
+is_installed() { command -v "$1" >/dev/null; }
+
 need() { # PROGRAM PACKAGE
-    command -v "$1" >/dev/null || fail "$1 is not installed; run: apt-get install $2"
+    is_installed "$1" || fail "$1 is not installed; run: apt-get install $2"
 }
 
 # ── files ──

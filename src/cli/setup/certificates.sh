@@ -22,6 +22,14 @@ need_ca_key() {
     is_signed_by "$state/ca.pem" "$ca_key" || fail "$ca_key is not the key of this cluster's CA; $advice"
 }
 
+check_own_certificate() {
+    local end
+    [ -e "$credentials/node.pem" ] || return 0
+    end=$(openssl x509 -in "$credentials/node.pem" -noout -enddate -checkend 0) && return
+    end=${end%%$'\n'*}
+    fail "this host's certificate expired on ${end#*=}; on the server that has the CA key, run: rollcall cluster renew"
+}
+
 # issue SIGNER COMMON_NAME NAME ADDRESS: prints a new key and its certificate.
 issue() {
     cat >"$tmp/extensions" <<END

@@ -33,9 +33,14 @@ find_voter() {
     return 1
 }
 
+has_quorum() { find_voter || find_voter; } # The first attempt may meet an election.
+
 need_quorum() {
-    find_voter || find_voter || fail "cannot reach an etcd quorum on port $client_port of ${servers[*]}.
-Check the servers and the firewall. If half of the servers are lost permanently, use rollcall cluster restore."
+    has_quorum && return
+    check_own_certificate
+    fail "cannot reach an etcd quorum on port $client_port of ${servers[*]}.
+Check the servers, the firewall, and whether their certificates have expired (see rollcall cluster renew).
+If half of the servers are lost permanently, use rollcall cluster restore."
 }
 
 # Prints ID ADDRESS KIND NAME for each member. KIND is `voter` or `learner`. A member that never started has no name.
@@ -134,13 +139,14 @@ apply_etcd() {
 
 wait_for_quorum() { retry 60 "use this host's etcd; see journalctl -u etcd" member_commits "$address"; }
 
-# Stops the member, and keeps its data until the next time.
+# Stops the member, and keeps its data. The data of an earlier time stays too, because it may be the better one.
 set_etcd_data_aside() {
+    local copy
     systemctl stop etcd
-    if [ -e $etcd_data ]; then
-        rm -rf $etcd_data.old
-        mv $etcd_data $etcd_data.old
-    fi
+    [ -e $etcd_data ] || return 0
+    copy=$etcd_data.old-$(date +%Y%m%dT%H%M%S)
+    mv --no-target-directory --backup=numbered $etcd_data "$copy"
+    say "  The previous data of etcd is kept in $copy. Delete it when you no longer need it."
 }
 
 found_etcd() {
@@ -223,7 +229,7 @@ promote_learner() {
 
 restore_etcd_data() { # SNAPSHOT
     local tool=etcdutl
-    command -v etcdutl >/dev/null || tool=etcdctl
+    is_installed etcdutl || tool=etcdctl
     rm -rf $etcd_data.new
     quietly "$tool" snapshot restore "$1" --data-dir $etcd_data.new --name "$name" \
         --initial-cluster "$name=$(peer_url "$address")" --initial-advertise-peer-urls "$(peer_url "$address")" \
@@ -245,6 +251,6 @@ force_new_cluster() {
 remove_etcd() {
     [ -e "$units/$etcd_drop_in" ] || return 0
     quietly systemctl disable --now etcd
-    rm -rf $etcd_data $etcd_data.old $etcd_data.new "${units:?}/$etcd_drop_in"
+    rm -rf $etcd_data $etcd_data.old* $etcd_data.new "${units:?}/$etcd_drop_in"
     systemctl daemon-reload
 }

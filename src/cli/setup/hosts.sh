@@ -64,6 +64,25 @@ find_host() {
         <<<"$(awk -v key="$1" '$1 "" == key || $3 "" == key' <<<"$hosts")"
 }
 
+# The servers and nodes that have not been removed, as NAME ROLE ADDRESS. `renew` reads it when etcd cannot tell.
+known_hosts=$state/known-hosts
+
+# Updates that file from the lines of list_hosts on standard input. They lack the address of a host that is down.
+remember_hosts() {
+    touch "$known_hosts"
+    awk 'FILENAME != "-" { address[$1] = $3; next }
+        $3 != "-" { address[$1] = $3 }
+        $2 != "host" && $4 != "removed" && $1 in address { print $1, $2, address[$1] }' "$known_hosts" - >"$tmp/known"
+    cmp -s "$tmp/known" "$known_hosts" || install -m 644 "$tmp/known" "$known_hosts"
+}
+
+# update_known_hosts [NAME ROLE ADDRESS]: the arguments describe a host that has been invited.
+update_known_hosts() {
+    local hosts
+    hosts=$(list_hosts) || return
+    awk -v name="${1:-}" -v line="$*" '$1 == name { $0 = line } 1' <<<"$hosts" | remember_hosts
+}
+
 # Prepares a command that manages other hosts.
 begin_on_server() {
     begin
@@ -130,6 +149,7 @@ invite() { # ROLE
 create_invitation() { # ROLE
     issue_certificates "$1" "$target" "$target_address"
     grant_tokens as_admin "$1" "$target"
+    [ "$1" = host ] || update_known_hosts "$target" "$1" "$target_address"
 }
 
 # A host would lose its token at once, or keep rights that its new role must not have.
@@ -167,7 +187,7 @@ check_address_is_free() {
 revoke_wider_tokens() {
     local tokens
     tokens=$(list_wider_tokens "$target")
-    confirm_loss_of_leases "$target" "$tokens"
+    confirm_loss_of_leases "$tokens"
     # shellcheck disable=SC2086 # Names contain no spaces.
     [ -z "$tokens" ] || step "revoke the tokens of $target that have more rights" revoke_tokens $tokens
 }
@@ -196,13 +216,17 @@ command_invite() {
 # ── join ──
 
 need_programs() { # ROLE
+    local packages=()
     [ "$1" != host ] || return 0
-    need rollcalld rollcall-server
-    need openssl openssl
-    need jq jq
-    [ "$1" = server ] || return 0
-    need etcd etcd-server
-    need etcdctl etcd-client
+    # rollcalld alone may be from rollcall-server-core, which has neither the unit nor the configuration.
+    { is_installed rollcalld && [ -e "$main_config" ]; } || packages+=(rollcall-server)
+    is_installed openssl || packages+=(openssl)
+    is_installed jq || packages+=(jq)
+    if [ "$1" = server ]; then
+        is_installed etcd || packages+=(etcd-server)
+        is_installed etcdctl || packages+=(etcd-client)
+    fi
+    [ ${#packages[@]} -eq 0 ] || fail "a $1 needs more packages; run: apt-get install ${packages[*]}"
 }
 
 check_invitation_is_for_this_host() {
@@ -341,8 +365,7 @@ command_join() {
     if [ "${invitation[kind]}" = join ]; then
         join_cluster
     else
-        step "install the renewed credentials in $state" install_invitation
-        step "apply them" apply_all
+        step "install the renewed credentials in $state, and apply them" apply_renewal install_invitation
     fi
     has_changed || conclude "Nothing has changed."
 }
@@ -381,16 +404,51 @@ command_refresh() {
         return
     fi
     follow_servers
+    [ "$role" != server ] || update_known_hosts 2>/dev/null || : # It needs a running node, which the rest does not.
     [ "${servers[*]}" = "$before" ] || say "The servers are now ${servers[*]}."
     [ -z "$with_resolver" ] || step "point the resolver at the cluster, and verify it" enable_resolver
 }
 
 # ── renew ──
 
+# apply_renewal FUNCTION: the function installs the credentials. If certificates have expired, the quorum returns only
+# when most servers have been renewed, so its absence is an error only if this renewal has caused it.
+apply_renewal() {
+    if [ "$role" = host ] || find_voter; then
+        "$1"
+        apply_all
+        return
+    fi
+    "$1"
+    [ "$role" != server ] || apply_etcd
+    if is_active rollcalld; then
+        systemctl reload rollcalld
+    else
+        systemctl --no-block restart rollcalld # A node that is still waiting for etcd cannot be reloaded.
+    fi
+    if (retry 10 "reach etcd" find_voter) 2>/dev/null; then
+        apply_all
+    else
+        say "  There is no etcd quorum yet. If the certificates of other servers have expired, renew those too."
+    fi
+}
+
 renew_own_certificates() {
     issue_certificates "$role" "$name" "$address"
     install_credentials
-    apply_all
+}
+
+# Only etcd knows for certain whether the host has been removed, and a certificate cannot be revoked.
+renew_without_quorum() {
+    check_own_certificate
+    need_ca_key
+    [ -z "$with_ca_key" ] || fail "--with-ca-key needs an etcd quorum"
+    read -r known_name known_role known_address <<<"$(grep -s "^$target " "$known_hosts")"
+    [ -n "$known_name" ] || fail "there is no etcd quorum, and this server knows no server or node named $target"
+    confirm "There is no etcd quorum, so this server cannot verify that $target ($known_address) is still a $known_role.
+Do not continue if it has been removed: new certificates would give it full access again."
+    step "create certificates for $target" issue_certificates "$known_role" "$target" "$known_address"
+    step "print the renewal of the $known_role $target" print_invitation renew "$known_role" "$target" "$known_address"
 }
 
 print_renewal() {
@@ -404,15 +462,24 @@ command_renew() {
         begin
         load_server_identity
         need_ca_key
-        step "renew this host's certificates" renew_own_certificates
+        step "renew this host's certificates" apply_renewal renew_own_certificates
         return
     fi
     parse_name "${operands[0]}"
     check_invitation_output
-    begin_on_server
+    begin
+    load_server_identity
+    if ! has_quorum; then
+        renew_without_quorum
+        return
+    fi
+    load_servers_from_etcd
     find_host "$target"
     [ -n "$known_name" ] || fail "there is no host named $target; see rollcall cluster list"
     [ "$known_state" != removed ] || fail "$target has been removed; to take it back, invite it"
+    if [ "$known_address" = - ] && [ "$known_state" != invited ]; then # Its certificate may have expired.
+        read -r _ _ known_address <<<"$(grep -s "^$target " "$known_hosts" || echo - - -)"
+    fi
     if [ "$known_role" != host ] && [ "$known_address" = - ]; then
         fail "the address of $target is unknown, because it is $known_state; start, invite or remove it"
     fi
@@ -462,33 +529,38 @@ wait_for_successors() { # ADDRESS of the one that goes
     step "wait $left s, until all hosts know another server (--force skips this)" sleep $left
 }
 
-prepare_removal() { # ADDRESS of a member
-    if [ -z "$is_forced" ] && [[ " ${servers[*]} " == *" $1 "* ]] && member_responds "$1"; then
-        check_other_members "$1"
-        wait_for_successors "$1"
-    fi
+is_working_server() { # ADDRESS
+    [ -z "$is_forced" ] && [[ " ${servers[*]} " == *" $1 "* ]] && member_responds "$1"
 }
 
 remove_known_host() { # after find_host
+    local is_working=''
     if [ "$known_role" = server ] && [ "$known_state" != invited ] && [ ! -e "$ca_key" ]; then
         say "warning: this host does not have the CA key, so $known_name may have the only copy, in $ca_key"
     fi
-    [ "$known_role" != server ] || prepare_removal "$known_address"
+    if [ "$known_role" = server ] && is_working_server "$known_address"; then
+        is_working=yes
+        check_other_members "$known_address"
+    fi
+    step "revoke the tokens of $known_name, and deregister its leased instances" revoke_host "$known_name"
+    [ -z "$is_working" ] || wait_for_successors "$known_address"
     [ "$known_role" = host ] || step "forget the node $known_name, so that it raises no alert" forget_node "$known_name"
     [ "$known_role" != server ] || step "remove the etcd member $known_name" remove_member "$known_address"
-    step "deregister the leased instances of $known_name, and revoke its tokens" revoke_host "$known_name"
     [ "$known_role" != server ] || step "update this host's list of servers" follow_servers
+    [ -n "$is_dry_run" ] || update_known_hosts
 }
 
 # The leases would expire and raise alerts. While the token is valid, an agent would register the instances again.
 # Deregistering an instance that is gone ends its alert.
 revoke_host() { # NAME
-    local leases service id
+    local leases service id n=0
     leases=$(list_leases "$1")
     revoke_tokens_of "$1"
     while read -r _ service id; do
-        [ -z "$id" ] || as_admin deregister "$service" "$id" >/dev/null || :
+        [ -z "$id" ] || as_admin deregister -- "$service" "$id" >/dev/null &
+        [ $((++n % 16)) -ne 0 ] || wait # Hundreds in a row would outlast their leases.
     done <<<"$leases"
+    wait
     mark_renewed "$1"
     handle_remains "$1"
 }
@@ -541,7 +613,7 @@ command_replace() {
     elif [ "$known_state" = detached ]; then
         say "$target has no etcd member to remove, so this only invites it again."
     elif ! member_responds "$known_address"; then
-        confirm_loss_of_leases "$target" "$(tokens_of "$target")"
+        confirm_loss_of_leases "$(tokens_of "$target")"
         remove_known_host
     elif [ "$known_address" != "$target_address" ]; then
         fail "$target is working at $known_address; to move it, first run there: rollcall cluster leave"
@@ -599,16 +671,23 @@ plan_departure() {
         confirm "This is the last server. Leaving deletes the cluster with all its registrations, tokens and settings."
         return
     fi
-    prepare_removal "$address"
+    if is_working_server "$address"; then
+        check_other_members "$address"
+        wait_for_successors "$address"
+    fi
     use_other_servers
     find_member "$address"
     others_remain=yes
 }
 
-# The CA key stays, because it may be the only copy.
+# The keys of the CAs stay, because they may be the only copies.
 remove_state() {
-    find "$state" -mindepth 1 ! -name identity ! -name servers ! -name ca-key.pem -delete
-    [ ! -e "$ca_key" ] || mv --backup=numbered "$ca_key" "$etc/former-ca-key.pem"
+    local key
+    for key in "$state"/ca-key*.pem; do
+        mv --backup=numbered "$key" "$etc/former-${key##*/}"
+        say "  The key of a CA is kept as $etc/former-${key##*/}."
+    done
+    find "$state" -mindepth 1 ! -name identity ! -name servers -delete
     rm "$state/identity"
     rm -r "$state"
 }
@@ -623,10 +702,13 @@ current_other_servers() (
 
 leave_cluster() {
     local advice='' heirs=''
-    if [ -e "$ca_key" ]; then
+    if [ -e "$ca_key" ] || [ -e "$next_ca_key" ]; then
         heirs=$(current_other_servers)
     fi
-    if [ -n "$heirs" ]; then
+    if [ -n "$heirs" ] && [ -e "$next_ca_key" ]; then
+        confirm "This host has begun to replace the CA, and only it has the new key, $next_ca_key.
+First finish with rollcall cluster ca switch and retire, or else start again with ca add on another server."
+    elif [ -n "$heirs" ]; then
         confirm "This host has the CA key. Unless another server has it too, first pass it on with:
     rollcall cluster renew --with-ca-key NAME | ssh NAME sudo rollcall cluster join"
     fi

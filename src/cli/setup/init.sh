@@ -11,11 +11,30 @@ check_shared_rights() {
     fi
 }
 
-confirm_leases() {
-    local leased
-    leased=$(services_in_backup .lease | paste -s -d ' ')
-    [ -z "$leased" ] || confirm "Clients hold leases for: $leased
-A cluster requires a token and TLS. Clients without them can no longer renew, and their instances will expire."
+# Prints "HOST (token NAME): SERVICES" for the clients of the standalone server, other than this host's agent.
+list_standalone_clients() {
+    ask_standalone token list --json >"$tmp/tokens.json" 2>/dev/null || echo '[]' >"$tmp/tokens.json"
+    jq -r --slurpfile tokens "$tmp/tokens.json" --arg own " $(own_addresses) " '
+        def is_remote: . as $address | (test("^(unix:|127[.]|::1$)") or ($own | contains(" \($address) "))) | not;
+        [$tokens[0][] | select(.revoked | not) | {token: .name, host: (.clients[]?.address | select(is_remote))}] as $uses
+        | [.services[]? | select(.lease) | {name, token: (.author // "" | split(":")[1])} as $lease
+            | if (.author // "" | startswith("remote") | not) then select(.host_name | not) | "this host"
+              else .host_address // ($uses[] | select(.token == $lease.token) | .host) // "another host" end
+            | $lease + {host: .}]
+        | . + $uses | group_by([.host, .token])[]
+        | (map(.name // empty) | unique | join(" ")) as $services
+        | "  \(.[0].host)\(.[0].token | if . then " (token \(.))" else "" end): "
+            + (if $services == "" then "no leased instances" else $services end)' "$tmp/backup.json"
+}
+
+confirm_loss_of_clients() {
+    local clients
+    clients=$(list_standalone_clients)
+    [ -z "$clients" ] || confirm "A cluster requires a token and TLS. These clients lose access until they have both,
+and their services leave DNS when the leases end:
+$clients
+To connect another host again, run this right afterwards:
+    rollcall cluster invite --host NAME --write SERVICES | ssh HOST sudo rollcall cluster join"
 }
 
 # A token file is local, so the other nodes accept its tokens only if the store has them too.
@@ -100,12 +119,21 @@ create_credentials() {
     install_credentials
 }
 
+# Prints the addresses among which `init` may choose: not those of container bridges, and IPv6 only if there is no IPv4.
+list_likely_addresses() {
+    local internal all
+    internal=$(ip -o address 2>/dev/null |
+        awk '$2 ~ /^(docker|podman|cni-podman|virbr|lx[cd]br)[0-9]+$|^br-/ { sub(/\/.*/, "", $4); print $4 }') || :
+    all=$(own_addresses | xargs -n 1 | grep -vxF "${internal:--}") || :
+    grep -v : <<<"$all" || echo "$all"
+}
+
 choose_identity() {
     local own
     if [ ${#operands[@]} -eq 1 ]; then
         parse_host "${operands[0]}"
     else
-        read -r -a own <<<"$(own_addresses)"
+        read -r -a own <<<"$(list_likely_addresses | xargs)"
         [ ${#own[@]} -eq 1 ] || usage_error "init: choose one of this host's addresses (${own[*]}): init NAME=ADDRESS"
         parse_host "$(hostname -s | tr '[:upper:]' '[:lower:]')=${own[0]}"
     fi
@@ -137,7 +165,7 @@ command_init() {
     if is_standalone; then
         read_standalone
         check_shared_rights
-        confirm_leases
+        confirm_loss_of_clients
     elif ! has_identity && [ -s "$(setting store path "$(server_state_dir)/registry.db")" ]; then
         confirm "rollcalld is not running, so the cluster will start without its registrations."
     fi

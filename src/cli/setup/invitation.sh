@@ -126,7 +126,9 @@ serial_key=cluster-setup/serial
 next_version() { # ROLE
     local generation last serial=0
     read -r generation _ <<<"$(installed_version)"
-    if [ "$1" != host ]; then
+    if [ -z "$voter" ]; then
+        serial=$EPOCHSECONDS
+    elif [ "$1" != host ]; then
         last=$(etcd_at "$voter" get --print-value-only $serial_key)
         serial=$EPOCHSECONDS
         if [[ $last =~ ^[1-9][0-9]*$ ]] && [ "$last" -ge "$serial" ]; then

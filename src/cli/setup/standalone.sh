@@ -128,10 +128,12 @@ copy_silences() {
         done
 }
 
-# Copies the overrides, host drains, tokens and shared settings.
+# Copies the overrides, host drains, tokens and shared settings. This host's tokens in the cluster replace its local
+# ones, which `remove` would not revoke.
 copy_settings() {
     grep -q '"backup"' "$tmp/backup.json" || return 0
-    jq '.services = []' "$tmp/backup.json" >"$tmp/settings.json"
+    jq '.services = [] | del(.tokens[]? | select(.name | IN("local-admin", "local-agent")))' "$tmp/backup.json" \
+        >"$tmp/settings.json"
     quietly as_private_admin restore "$tmp/settings.json"
 }
 

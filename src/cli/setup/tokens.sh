@@ -112,13 +112,16 @@ list_leases() { # NAME
     } 2>/dev/null | select_authored "$1" || fail_to_list instances
 }
 
-confirm_loss_of_leases() { # NAME TOKENS
-    local services leases
-    [ -n "$2" ] || return 0
-    services=$(list_leases "$1" | cut -d ' ' -f 2 | sort -u)
-    # shellcheck disable=SC2086 # Names contain no spaces.
-    leases=$(list_instances as_admin $services | jq 'select(.remaining_ms > 0 and .silent == null)' |
-        select_authored "$1" | awk -v tokens=" ${2//$'\n'/ } " 'index(tokens, " " $1 " ") { print "  " $2, $3 }')
+# A dead host has nothing to lose. Its instances are those that need frequent renewals, while its token is not in use.
+confirm_loss_of_leases() { # TOKENS
+    local active leases
+    [ -n "$1" ] || return 0
+    active=$(list_clients | awk '$3 < 10 { print $4 }')
+    leases=$(as_admin export --min-instances 0 | jq -r --arg tokens "$1" --arg active "$active" '
+        .services[] | select(.lease) | (.author // "" | sub(".*:"; "")) as $token
+        | select($token | IN($tokens | splits("\n")))
+        | select(.renew_timeout == null or ($token | IN($active | splits("\n")))) | "  \(.name) \(.id)"') ||
+        fail_to_list instances
     [ -z "$leases" ] || confirm "These instances will leave DNS until their host has joined with the new invitation:
 $leases"
 }

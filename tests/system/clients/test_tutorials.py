@@ -108,14 +108,8 @@ def test_alerts(terminal, guide):
 @pytest.mark.soak
 def test_application_hosts(terminal, guide):
     add_network(terminal)
-    terminal.write("/etc/rollcall/rollcalld.conf",
-                   "[registry]\nlisten = 10.0.0.53:5380, 127.0.0.1:5380, unix:/run/rollcall/rollcall.sock\n"
-                   "services_dir =\n[access]\nclosed = yes")
+    terminal.write("/etc/rollcall/rollcalld.conf", "[registry]\nservices_dir =\nservices_address = 10.0.0.53")
     terminal.start_server()
-    terminal.run("rollcall token create admin admin >admin.token && export ROLLCALL_TOKEN_FILE=admin.token")
-    guide.run("rollcall token create app1")
-    terminal.run("unset ROLLCALL_TOKEN_FILE; install -m 0600 app1.token /etc/rollcall")
-    terminal.write("/etc/rollcall/client.conf", guide.take("[client]"))
     terminal.write("/etc/rollcall/services.d/db.json", guide.take("{"))
     terminal.start("nc -lk 127.0.0.1 5432 & rollcall agent")
     serves(terminal, "db", "10.0.0.53")

@@ -2,12 +2,15 @@
 
 import json
 import re
+import shlex
+from pathlib import Path
 
 import pytest
 
 import hosts
 import tools
 from cluster_site import Host
+from source_tree import source_path
 from waiting import wait_until
 
 pytestmark = pytest.mark.third_party
@@ -63,6 +66,184 @@ def test_init_hands_service_files_to_its_own_agent(boot):
     other, heir = sorted(json.loads(a.run("rollcall ls db --json").stdout), key=lambda instance: instance["id"])
     assert (heir["source"], heir["draining"], heir.get("override_priority")) == ("file db.json on a", True, 9)
     assert (other["id"], other["draining"], other.get("override_priority")) == ("elsewhere", False, None)
+
+
+def start_standalone_server(host, closed="no"):
+    """Its agent registers the service `own`, from a directory that the server does not read."""
+    host.path("/run/own").mkdir()
+    host.path("/run/own/own.json").write_text(json.dumps({"service": {"name": "own", "port": 80}}))
+    host.path(f"{host.etc}/client.conf").write_text("[agent]\nservices = /run/own\n")
+    host.path(f"{host.etc}/rollcalld.conf").write_text(
+        f"[dns]\nlisten = 127.0.0.1:53, {host.address}:53\n[access]\nclosed = {closed}\n")
+    host.run("systemctl start rollcalld; systemctl start rollcall-agent")
+
+
+def author_of(server, service):
+    return [instance["author"] for instance in json.loads(server.attempt(f"rollcall ls --json {service}").stdout or "[]")]
+
+
+def watch_name(host, service):
+    """Records the number of addresses five times a second, unless the server is restarting."""
+    host.run(f"""setsid bash -c 'while sleep 0.2; do dig +tries=1 @127.0.0.1 {service}.service.local |
+        grep -o "ANSWER: [0-9]*"; done' </dev/null &>/run/lookups &""")
+    wait_until(lambda: host.path("/run/lookups").read_text())
+    return lambda: set(re.findall(r"\d+", host.path("/run/lookups").read_text()))
+
+
+def test_first_token_keeps_the_hosts_own_clients_working(boot):
+    [a] = boot("a")
+    start_standalone_server(a)
+    wait_until(lambda: a.resolve(a, "own"))
+    answers = watch_name(a, "own")
+    assert "own" in a.refusal("rollcall token create shop write=web")
+    assert not list(a.path(a.etc).glob("*.token"))
+    assert re.fullmatch("[0-9a-f]{32}\n", a.run("rollcall token create shop write=web --yes").stdout)
+    wait_until(lambda: author_of(a, "own") == ["local:local-agent"])
+    assert answers() == {"1"}
+    assert {token["name"]: token["rights"] for token in json.loads(a.run("rollcall token list --json").stdout)} == {
+        "local-admin": "admin", "local-agent": "write=*", "shop": "write=web"}
+
+    # The files give access, and the user ID does not.
+    assert {path.stat().st_mode & 0o777 for path in a.path(a.etc).glob("*.token")} == {0o600}
+    assert "NOAUTH" in a.refusal("ROLLCALL_CONFIG=/dev/null rollcall -s unix:/run/rollcall/rollcall.sock ls")
+    a.run("install $(command -v rollcall) /run/rollcall-copy")
+    assert "may not read" in a.refusal("setpriv --reuid 65534 /run/rollcall-copy ls")
+
+    # Whoever listens on the server's port while it is down learns no token.
+    a.run("systemctl stop rollcalld; timeout 10 nc -l 127.0.0.1 5380 </dev/null &>/run/heard &")
+    assert "rollcall.sock" in a.refusal("rollcall ls")
+    assert a.path("/run/heard").read_text() == ""
+
+
+@pytest.mark.parametrize("closed", ["yes", "no"])
+def test_local_tokens_do_not_lock_out_a_server_that_has_lost_its_state(boot, closed):
+    [a] = boot("a")
+    start_standalone_server(a, closed)
+    if closed == "yes":
+        wait_until(lambda: "sudo rollcall token create" in a.log("rollcall-agent"))
+    for _ in "before", "after":
+        a.run("rollcall token create admin admin --yes")
+        wait_until(lambda: author_of(a, "own") == ["local:local-agent"])
+        a.run("systemctl stop rollcalld; rm -r /var/lib/rollcall/*; systemctl start rollcalld")
+        if closed == "no":
+            wait_until(lambda: author_of(a, "own"))
+
+
+def test_a_standalone_server_gains_a_second_host_with_two_commands(boot):
+    a, app = boot("a", "app")
+    a.run("""ip link add docker0 up type bridge; ip address add 172.17.0.1/16 dev docker0
+        ip address add 2001:db8::1/64 dev eth0 nodad""")
+    start_standalone_server(a)
+    wait_until(lambda: a.resolve(a, "own"))
+    answers = watch_name(a, "own")
+    a.run("rollcall cluster init")
+    app.join(a, "invite --host app --write web")
+    app.add_service("web")
+    wait_until(lambda: app.resolve(a, "web") == [app.address])
+    wait_until(lambda: author_of(a, "own")[0].endswith(":host-a"))
+    assert answers() == {"1"}
+
+
+def test_init_names_the_hosts_that_lose_access(boot):
+    a, app, job = boot("a", "app", "job")
+    start_standalone_server(a, closed="yes")
+    a.run("cat >>$CONFIG; systemctl restart rollcalld",
+          "[registry]\nlisten = 0.0.0.0:5380, unix:/run/rollcall/rollcall.sock\n")
+    for host, rights in (app, "write=web,db"), (job, "read=web"):
+        host.run("umask 077; cat >/run/token", a.run(f"rollcall token create {host.name} {rights}").stdout)
+        host.path(f"{host.etc}/client.conf").write_text(f"[client]\nserver = {a.address}\ntoken_file = /run/token\n")
+    app.add_service("web")
+    app.run("systemctl start rollcall-agent; rollcall register db 10.0.0.9 80 --ttl 1h")
+    a.run("rollcall register cron 10.0.0.9 80 --ttl 1h")
+    job.run("rollcall ls")
+    wait_until(lambda: a.resolve(a, "own") and a.resolve(a, "web"))
+    assert re.findall(r"^  (\S.*)", a.refusal("rollcall cluster init"), re.MULTILINE) == [
+        f"{app.address} (token app): db web", f"{job.address} (token job): no leased instances",
+        "this host: cron"]
+    assert not a.path(a.state).exists()
+
+    a.run("rollcall cluster init --yes")
+    assert valid_tokens(a) == ["admin-a", "app", "host-a", "job"]
+    app.join(a, "invite --host app --write web")
+    wait_until(lambda: [author.split(":")[1] for author in author_of(a, "web")] == ["host-app"])
+
+
+def test_init_names_all_missing_packages(boot):
+    [a] = boot("a")
+    a.run("""mkdir /run/bin; for program in /usr/bin/*; do ln -s $program /run/bin; done; rm -f /run/bin/{jq,etcd*}
+        ln -sf $(command -v systemctl) /run/bin""")
+    error = a.refusal("PATH=/run/bin $(command -v rollcall) cluster init")
+    assert error.endswith("apt-get install jq etcd-server etcd-client\n")
+
+
+def expire_certificates(first, *others):
+    """Also restarts the servers, because open connections outlast their certificates."""
+    ca = first.path(f"{first.state}/ca-key.pem").read_text()
+    script = shlex.quote(Path(source_path("tests/install/expire_certificates")).read_text())
+    for host in first, *others:
+        host.run(f"sh -c {script} {host.state}; systemctl stop rollcalld; systemctl stop etcd", ca)
+    for host in first, *others:
+        host.run("[ ! -e /var/lib/etcd/rollcall ] || systemctl start etcd; systemctl --no-block start rollcalld")
+        wait_until(lambda: "waiting_for_etcd" in host.log("rollcalld"))
+
+
+def test_expired_certificates_are_renewed_without_a_quorum(boot):
+    a, b, c, node, gone, app = boot("a", "b", "c", "node", "gone", "app")
+    create_servers(a, b, c)
+    for host in node, gone:
+        host.join(a, f"invite --node {host.name}={host.address} --write db")
+    app.join(a, "invite --host app --write web")
+    a.run("rollcall cluster remove gone")
+    expire_certificates(a, b, c, node)
+    app.add_service("web")
+    for command in "list", "renew b":
+        error = a.refusal(f"rollcall cluster {command}")
+        assert "certificate expired" in error and "firewall" not in error
+
+    assert "no etcd quorum yet" in a.run("rollcall cluster renew").stderr
+    assert "knows no server or node named gone" in a.refusal("rollcall cluster renew gone --yes")
+    assert "add --yes" in a.refusal("rollcall cluster renew b")
+    b.join(a, "renew b --yes")
+    for host in c, node:
+        host.join(a, f"renew {host.name}")
+    a.wait_for_servers("a", "b", "c")
+    wait_until(lambda: app.resolve(c, "web") == node.resolve(node, "web") == [app.address])
+
+
+def test_remove_revokes_before_it_deregisters(boot):
+    a, app = boot("a", "app")
+    create_servers(a)
+    app.join(a, "invite --host app --write '*'")
+    services = [{"name": f"s{n}", "port": 80} for n in range(300)]
+    app.path("/etc/rollcall/services.d/many.json").write_text(json.dumps({"services": services}))
+    wait_until(lambda: len(json.loads(a.run("rollcall export --min-instances 0").stdout)["services"]) == 300)
+
+    def count_connections():
+        return json.loads(a.run("rollcall status clients --json").stdout)["clients"]["accepted_total"]
+    before = count_connections()
+    assert a.refusal("rollcall cluster invite --host app --write web").count("\n  s") == 300
+    assert count_connections() - before < 100
+    a.run("rollcall cluster remove app")
+    assert re.search("event=(token_revoked|deregistered)", a.log("rollcalld"))[1] == "token_revoked"
+    assert a.run("rollcall ls --json; rollcall alerts --json").stdout.split() == ["[]", "[]"]
+
+
+def test_restore_and_leave_keep_the_only_copies(boot):
+    a, b = boot("a", "b")
+    create_servers(a)
+    a.run("rollcall cluster etcdctl snapshot save /run/etcd.db; rollcall cluster etcdctl put precious data-of-the-day")
+    for _ in 1, 2:
+        kept = re.search(r"kept in (\S+)\. ", a.run("rollcall cluster restore --yes /run/etcd.db").stderr)[1]
+        assert a.path(kept).is_dir()
+    a.run("grep -r data-of-the-day /var/lib/etcd")
+
+    b.join(a, f"invite --server b={b.address}")
+    a.run("rollcall cluster ca add")
+    key = a.path(f"{a.state}/ca-key.next.pem").read_text()
+    assert "only it has the new key" in a.refusal("rollcall cluster leave")
+    assert "former-ca-key.next.pem" in a.run("rollcall cluster leave --yes --force").stderr
+    assert a.path(f"{a.etc}/former-ca-key.next.pem").read_text() == key
+    assert not list(a.path("/var/lib/etcd").iterdir())
 
 
 def test_hosts_join_and_leave(boot):
