@@ -178,11 +178,6 @@ struct source *inventory_add_source(struct inventory *inventory)
     return s;
 }
 
-const char *source_host_address(const struct source *s)
-{
-    return s->inventory->host.address;
-}
-
 static struct source_group *find_group(const struct source *s, const char *key)
 {
     MAP_FOR_EACH_HASH (struct source_group, g, &s->groups, node, hash_text(key, 0))

@@ -64,9 +64,6 @@ void source_remove(struct source *s, const char *key);
  * seen yet is first registered, without being served. */
 void source_remove_crashed(struct source *s, const char *key);
 
-/* Returns what SOURCE_HOST_ADDRESS stands for now, or "" while that is unknown. */
-const char *source_host_address(const struct source *s);
-
 /* Starts a complete listing, which may take many iterations of the event loop, and may be abandoned or restarted. */
 void source_begin_listing(struct source *s);
 /* Removes the keys that were not put since source_begin_listing. Once every source has ended a listing,

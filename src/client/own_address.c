@@ -44,14 +44,14 @@ static void adopt_default(struct own_address *a, const char *info, const char *l
 {
     char address[ADDRESS_TEXT_MAX];
     server_info_field(info, "local_client_address", address, sizeof(address));
-    bool is_configured = server_info_number(info, "default_address_configured") == 1;
+    a->is_configured = server_info_number(info, "default_address_configured") == 1;
     if (host_is_loopback(address) && !host_is_loopback(local))
         CSTR_COPY(address, local); /* The server has found no uplink, but the user has. */
     if (address[0] == '\0' || strcmp(address, a->text) == 0)
         return;
     if (!is_on_this_host(address)) {
         /* A configured address may be translated (NAT). Otherwise the server is behind a forwarded port. */
-        if (is_configured)
+        if (a->is_configured)
             strcpy(a->text, address);
         return;
     }

@@ -11,6 +11,7 @@ struct own_address {
     char text[ADDRESS_TEXT_MAX];
     const char *port;     /* the program's TCP port, or NULL if it must not be probed */
     bool is_server_local; /* The server of the last update is on this host. */
+    bool is_configured;   /* That server's configuration sets its default address. */
     bool has_warned;      /* The user knows that the program does not listen on the default address. */
 };
 

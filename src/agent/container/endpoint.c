@@ -375,6 +375,25 @@ static struct port_binding choose_binding(const json_t *owner, const struct labe
     return find_binding(owner, ep->inner, NULL, agent);
 }
 
+/* Other containers cannot reach the host's loopback address. If that is the address of `binding`, this changes both
+ * the binding and `view` to the address of the default route, provided that the port is published there. */
+static void prefer_route_address(const json_t *owner, struct container_port port, struct agent_location *view,
+                                 struct port_binding *binding)
+{
+    if (view->route_address == NULL || strcmp(binding->address, SOURCE_HOST_ADDRESS) != 0)
+        return;
+    struct agent_location routed = *view;
+    routed.host_address = view->route_address;
+    struct port_binding found = find_binding(owner, port, routed.host_address, &routed);
+    /* Podman lists no family for a port on all addresses, and forwards IPv6 only to containers that have it. */
+    bool is_published = is_ip_address(AF_INET, routed.host_address) || strcmp(found.address, routed.host_address) == 0;
+    if (!is_published)
+        return;
+    *view = routed;
+    *binding = found;
+    CSTR_COPY(binding->address, routed.host_address);
+}
+
 static int reject_unpublished(const struct endpoint *ep, const struct agent_location *agent, struct err *e)
 {
     if (agent->is_host_unknown)
@@ -401,11 +420,13 @@ static int choose_on_own_network(const json_t *owner, const struct labels *l, co
         view.is_host_unknown = false; /* The label supplies the address. */
     struct port_binding binding = choose_binding(owner, l, &view, ep);
     if (binding.port != 0) {
-        use_published_ports(owner, l, &view, &binding, ep, warnings);
         if (network == NULL && !agent->is_host_unknown) {
             ep->access = ENDPOINT_PROXIED;
             strcpy(ep->probe_address, binding.address);
         }
+        if (!has_explicit_address(l))
+            prefer_route_address(owner, ep->inner, &view, &binding);
+        use_published_ports(owner, l, &view, &binding, ep, warnings);
         return 0;
     }
 

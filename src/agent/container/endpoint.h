@@ -6,11 +6,12 @@
 
 /* Where the agent runs. */
 struct agent_location {
-    const char *host_address; /* what SOURCE_HOST_ADDRESS stands for, or "" if that is not known yet */
-    bool is_host_unknown;     /* `host_address` is that of the agent's container, and not the host's. */
-    bool is_address_chosen;   /* `host_address` is the agent's choice, and not the operator's. */
-    json_t *networks;         /* NetworkSettings.Networks of the agent's container, or NULL */
-    json_t *routable;         /* With --routable-only, api_network_is_routable by network ID; otherwise NULL. */
+    const char *host_address;  /* what SOURCE_HOST_ADDRESS stands for */
+    const char *route_address; /* that of the default route if `host_address` is on loopback by default, or else NULL */
+    bool is_host_unknown;      /* `host_address` is that of the agent's container, and not the host's. */
+    bool is_address_chosen;    /* `host_address` is the agent's choice, and not the operator's. */
+    json_t *networks;          /* NetworkSettings.Networks of the agent's container, or NULL */
+    json_t *routable;          /* With --routable-only, api_network_is_routable by network ID; otherwise NULL. */
 };
 
 #define PORT_CHOICES_MAX 16

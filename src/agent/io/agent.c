@@ -93,6 +93,8 @@ static void on_facts(void *arg, const struct agent_facts *facts)
     strcpy(a->checker.token_file, facts->token_file);
     directory_set_facts(a->directory, facts);
     inventory_set_address(a->inventory, facts->own.text);
+    if (a->containers != NULL)
+        containers_set_host_address(a->containers, facts->own.text, facts->own.is_configured);
     a->has_facts = a->has_new_facts = true;
 }
 

@@ -44,7 +44,7 @@ int facts_update(struct agent_facts *f, const char *address, struct client *c, s
 
 bool facts_equal(const struct agent_facts *a, const struct agent_facts *b)
 {
-    if (strcmp(a->token_file, b->token_file) != 0)
+    if (strcmp(a->token_file, b->token_file) != 0 || a->own.is_configured != b->own.is_configured)
         return false;
     return strcmp(a->own.text, b->own.text) == 0 && a->server_files_hash == b->server_files_hash;
 }

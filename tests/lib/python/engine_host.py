@@ -41,7 +41,7 @@ rm -rf /etc/resolv.conf /etc/docker/daemon.json /etc/rollcall
 mkdir -p /run/image/bin /run/image/www /etc/docker /run/podman
 echo ok >/run/image/www/index.html
 cp "$(find "$1" -type f -name busybox -path '*bin/*')" /run/image/bin
-for applet in httpd nslookup rm sh sleep test touch; do ln -s busybox /run/image/bin/$applet; done
+for applet in httpd nslookup rm sh sleep test touch wget; do ln -s busybox /run/image/bin/$applet; done
 ln -s usr/lib usr/lib64 /run/image # for containers that mount the host's /usr
 tar -C /run/image -cf /run/image.tar .
 for program in iptables ip6tables iptables-save iptables-restore; do ln -sf xtables-nft-multi /usr/sbin/$program; done

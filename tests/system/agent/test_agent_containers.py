@@ -535,9 +535,13 @@ def test_failed_inspection_is_reported_only_if_it_fails_again(host):
     assert f"event=container_not_inspected container={twice.id[:12]}" in warning
 
 
-def test_published_port_on_a_loopback_default_is_reported(host):
-    host.start_agent(address=())
-    host.engine.run("web", WEB, published=("0.0.0.0", 8080))
+def test_published_port_on_a_loopback_default_is_reported(server, start_agent):
+    s = server(options={"registry.services_address": HOST})  # The default route must not replace this choice.
+    with FakeEngine(s.path("engine.sock")) as engine:
+        host = Host(s, engine, start_agent)
+        host.start_agent(address=())
+        engine.run("web", WEB, published=("0.0.0.0", 8080))
+        wait_until(lambda: host.served() == [(HOST, 8080)])
     host.agent.wait_log("the host's address is 127.0.0.1")
 
 

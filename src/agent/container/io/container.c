@@ -242,10 +242,10 @@ static void start_probe(struct container *c, size_t choice)
     const struct translation *t = &c->translation;
     const char *address = t->probe_address;
     if (strcmp(address, SOURCE_HOST_ADDRESS) == 0)
-        address = source_host_address(c->table->source);
+        address = c->table->host_address;
     char first[ADDRESS_TEXT_MAX];
     CSTR_COPY_UNTIL(first, address, ",");
-    /* If the host's address is a name or not known yet, loopback is the next best. */
+    /* If the host's address is a name, loopback is the next best. */
     struct address parsed;
     if (address_parse(first, &parsed, NULL) != 0 || parsed.host != NULL)
         strcpy(first, "127.0.0.1");
@@ -311,7 +311,8 @@ static void translate(struct container *c, const struct inspection *i)
         .inherited = c->inherited,
         .uses_compose = t->options.compose,
         .open_port = c->open_port,
-        .agent = {.host_address = source_host_address(t->source),
+        .agent = {.host_address = t->host_address,
+                  .route_address = t->route_address[0] != '\0' ? t->route_address : NULL,
                   .is_host_unknown = t->own_networks != NULL && !t->options.has_address,
                   .is_address_chosen = !t->options.has_address,
                   .networks = t->own_networks,

@@ -19,6 +19,8 @@ struct container_table {
     json_t *servers;                   /* has a key for each service with a container that has listened, or is NULL */
     json_t *routable;                  /* agent_location.routable, for the inspections since the last listing */
 
+    char host_address[ADDRESS_TEXT_MAX], route_address[ADDRESS_TEXT_MAX]; /* see struct agent_location */
+
     struct map by_id;
     struct list queue;  /* containers that wait for an inspection */
     struct list guests; /* containers that have an owner_id */

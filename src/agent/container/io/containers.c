@@ -13,8 +13,11 @@
 #include "base/io/clock.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
+#include "platform/net/hostnet/choice.h"
+#include "platform/net/hostnet/kernel.h"
 
 #define IDLE_CONNECTIONS_MAX 4
+#define NETWORK_READS_MAX    3      /* A container that starts or stops interrupts a read. */
 #define REINSPECT_MS         300000 /* for a change that neither an event nor a listing has shown */
 
 struct container_source {
@@ -22,9 +25,10 @@ struct container_source {
     struct curl_loop *curl;
     ev_timer wakeup;
     bool has_ended_listing;
-    bool seeks_own_container;            /* Inspections wait, because their addresses depend on the result. */
-    char host_address[ADDRESS_TEXT_MAX]; /* at the last listing */
-    struct ifaddrs *interfaces;          /* read once per listing, or NULL */
+    bool seeks_own_container;   /* Inspections wait, because their addresses depend on the result. */
+    bool uses_route;            /* The host's address is on loopback, and no operator has chosen that. */
+    struct hostnet_ip route;    /* table.route_address, which may be absent */
+    struct ifaddrs *interfaces; /* read once per listing, or NULL */
     size_t n_engines;
     struct engine_link engines[];
 };
@@ -116,6 +120,42 @@ static void detect_own_container(struct container_source *all, const json_t *sum
     inspect_all(all);
 }
 
+/* ── the host's addresses ── */
+
+/* Brings table.route_address up to date, unless the host's network cannot be read. */
+static void follow_default_route(struct container_source *all)
+{
+    struct hostnet network = {0};
+    int rc = all->uses_route ? ERR_MORE : 0;
+    for (unsigned i = 0; rc == ERR_MORE && i < NETWORK_READS_MAX; i++) {
+        hostnet_fini(&network);
+        rc = hostnet_read_netlink(&network);
+    }
+    struct hostnet_choice choice = hostnet_choose(&network, &all->route);
+    hostnet_fini(&network);
+    if (choice.basis != HOSTNET_BY_ROUTE)
+        choice.ip = (struct hostnet_ip){0};
+    if (rc != 0 || hostnet_ip_equal(&choice.ip, &all->route))
+        return;
+    all->route = choice.ip;
+    all->table.route_address[0] = '\0';
+    if (all->route.len != 0)
+        hostnet_ip_text(&all->route, all->table.route_address);
+    inspect_all(all);
+}
+
+void containers_set_host_address(struct container_source *all, const char *address, bool is_configured)
+{
+    struct container_table *t = &all->table;
+    all->uses_route = host_is_loopback(address) && !is_configured && !t->options.has_address;
+    follow_default_route(all);
+    if (strcmp(address, t->host_address) == 0)
+        return;
+    CSTR_COPY(t->host_address, address);
+    inspect_all(all);
+    container_table_wake(t);
+}
+
 /* ── listings ── */
 
 /* A container that has joined another's network namespace changes with it. */
@@ -189,11 +229,7 @@ static void on_listed(void *arg, struct engine_link *engine)
     if (engine->n_listings > 1)
         all->seeks_own_container = false;
 
-    const char *host_address = source_host_address(all->table.source);
-    if (strcmp(host_address, all->host_address) != 0) {
-        CSTR_COPY(all->host_address, host_address);
-        inspect_all(all);
-    }
+    follow_default_route(all);
     uint64_t now_ms = clock_mono_ms();
     MAP_FOR_EACH (struct container, c, &all->table.by_id, node) {
         bool is_old = c->inspected_ms != 0 && now_ms - c->inspected_ms >= REINSPECT_MS;
@@ -234,7 +270,7 @@ static bool has_listed_an_engine(const struct container_source *all)
 static void on_wakeup(struct ev_loop *loop, ev_timer *timer, int revents)
 {
     struct container_source *all = CONTAINER_OF(timer, struct container_source, wakeup);
-    if (!all->seeks_own_container)
+    if (!all->seeks_own_container && all->table.host_address[0] != '\0')
         container_table_start_inspections(&all->table);
     if (!all->has_ended_listing && is_first_listing_complete(all)) {
         all->has_ended_listing = true;

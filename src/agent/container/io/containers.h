@@ -24,6 +24,9 @@ struct containers_options {
 /* Adds a source to the inventory, which must outlive it. Copies the options. Returns 0 or ERR_BADARG. */
 int containers_start(struct ev_loop *loop, struct inventory *inventory, const struct containers_options *o,
                      struct container_source **out, struct err *e) MUST_CHECK;
+/* Sets what SOURCE_HOST_ADDRESS stands for. No container is inspected before the first call. `is_configured` means
+ * that the address comes from the configuration of a server on this host. */
+void containers_set_host_address(struct container_source *all, const char *address, bool is_configured);
 /* Stops following the engines, and leaves the instances in the inventory. Accepts NULL. */
 void containers_free(struct container_source *all);
 

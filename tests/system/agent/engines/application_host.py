@@ -35,6 +35,7 @@ class ApplicationHost(EngineHost):
         self.agent, self.agent_log_path = None, directory / "agent.log"
         self.hosts = Hosts(1)
         self.hosts.add(self)
+        self.server_host = self.hosts[0]
         self.run("ip", "route", "add", "default", "via", SERVER_ADDRESS)
         self.tokens_path = directory / "tokens"
         write_secret(self.tokens_path, TOKENS)
@@ -53,6 +54,16 @@ class ApplicationHost(EngineHost):
     def use_servers(self, *ports):
         servers = ", ".join(f"{SERVER_ADDRESS}:{port}" for port in ports)
         self.path("/etc/rollcall/client.conf").write_text(f"[client]\nserver = {servers}\n"
+                                                          "token_file = /etc/rollcall/agent.token\n")
+
+    def use_local_server(self):
+        """Changes to a server on this host that listens only on loopback, as a newly installed one does."""
+        self.server_host = self
+        with self:
+            self.server = self.make_server(config="", dev=False, options={"access.tokens": self.tokens_path},
+                                           dns="127.0.0.1:53", registry="127.0.0.1:5380")
+        self.path("/etc/resolv.conf").write_text("nameserver 127.0.0.1\n")
+        self.path("/etc/rollcall/client.conf").write_text("[client]\nserver = 127.0.0.1:5380\n"
                                                           "token_file = /etc/rollcall/agent.token\n")
 
     def close(self):
@@ -93,17 +104,18 @@ class ApplicationHost(EngineHost):
 
     def rows(self, *command):
         """Returns the maps in the server's reply to a command."""
-        with self.hosts[0]:
+        with self.server_host:
             client = self.server.redis(password=ADMIN_TOKEN)
             rows = client.execute_command(*command)
         client.close()
         return [dict(zip(row[::2], row[1::2])) for row in rows if row is not None]
 
     def served(self, name="web"):
-        """Returns the sorted (address, port) pairs that DNS has for a name in the service domain."""
-        with self.hosts[0]:
+        """Returns the sorted (address, port) pairs that DNS has for a name in the service domain. Of an instance with
+        two addresses, it returns the IPv4 address."""
+        with self.server_host:
             response = self.server.query(f"{name}.service.local", "SRV", tcp=True)
-        addresses = additional(response)
+        addresses = {**additional(response, "AAAA"), **additional(response)}
         targets = [record.split()[2:] for record in records(response, "SRV")]
         return sorted((addresses[target][0], int(port)) for port, target in targets)
 

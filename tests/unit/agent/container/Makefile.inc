@@ -5,7 +5,7 @@ unit_tests += \
 	tests/unit/agent/container/test_translate
 
 tests_unit_agent_container_test_api_LDADD = libcontainer.a $(LDADD)
-tests_unit_agent_container_test_containers_LDADD = libcontainer_io.a libcontainer.a $(LDADD)
+tests_unit_agent_container_test_containers_LDADD = libcontainer_io.a libcontainer.a libnet.a $(LDADD)
 tests_unit_agent_container_test_containers_LDFLAGS = -Wl,--wrap=access,--wrap=getifaddrs,--wrap=freeifaddrs
 tests_unit_agent_container_test_lifecycle_LDADD = libcontainer.a $(LDADD)
 tests_unit_agent_container_test_translate_LDADD = libcontainer.a $(LDADD)

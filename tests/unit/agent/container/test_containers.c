@@ -231,11 +231,6 @@ void source_remove_crashed(struct source *s, const char *key)
     buf_printf(&f.log, "crash %c; ", key[0]);
 }
 
-const char *source_host_address(const struct source *s)
-{
-    return "192.0.2.1";
-}
-
 void source_begin_listing(struct source *s)
 {
 }
@@ -381,6 +376,7 @@ static void start_source(void)
 {
     assert_int_equal(containers_start(NULL, NULL, &f.options, &f.source, NULL), 0);
     assert_true(f.may_lack_containers);
+    containers_set_host_address(f.source, "192.0.2.1", false);
 }
 
 static void start(void)
@@ -824,6 +820,19 @@ static void test_the_restart_of_its_owner_cuts_a_container_off(void **state)
     }
 }
 
+/* Otherwise each restart of the agent could register a published port under a wrong address for a moment. */
+static void test_inspections_wait_for_the_address_of_the_host(void **state)
+{
+    DESCRIBE(.ports = "");
+    assert_int_equal(containers_start(NULL, NULL, &f.options, &f.source, NULL), 0);
+    list();
+    assert_fetched("");
+    assert_false(f.has_ended_listing);
+    containers_set_host_address(f.source, "192.0.2.1", false);
+    pass(0);
+    assert_did(PASSING(0));
+}
+
 static void test_a_cycle_of_owners_ends(void **state)
 {
     f.options.image_labels = true;
@@ -863,6 +872,7 @@ int main(void)
         TEST(test_networks_are_looked_up_once_per_listing),
         TEST(test_an_agent_in_a_container_first_looks_for_its_own),
         TEST(test_the_restart_of_its_owner_cuts_a_container_off),
+        TEST(test_inspections_wait_for_the_address_of_the_host),
         TEST(test_a_cycle_of_owners_ends),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

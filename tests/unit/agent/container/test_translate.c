@@ -31,7 +31,7 @@ struct row {
     const char *warning;  /* a part of the warnings, or NULL if there must be none */
     const char *ports, *networks, *mode, *command, *image_labels;
     const char *guest_ports; /* The labeled container has these, and joins the network of the described one. */
-    const char *host_address, *agent_networks;
+    const char *host_address, *route_address, *agent_networks;
     bool is_routable_only; /* Of the networks, only those with the ID "nat" are not routable. */
     bool uses_compose;
     uint16_t open_port;
@@ -84,6 +84,7 @@ static void check_row(const struct row *r)
         .uses_compose = r->uses_compose,
         .open_port = r->open_port,
         .agent = {.host_address = or_else(r->host_address, "192.0.2.1"),
+                  .route_address = r->route_address,
                   .is_host_unknown = r->agent_networks != NULL && r->host_address == NULL,
                   .networks = agent_networks,
                   .routable = routable},
@@ -233,7 +234,6 @@ static void test_published_ports(void **state)
          .host_address = "192.0.2.1,2001:db8::1",
          .expected = "web 2001:db8::1 81"},
         {.ports = ANY_8080, .host_address = "2001:db8::1", .expected = "web 2001:db8::1 8081"},
-        {.ports = ANY_8080, .host_address = "", .expected = "web HOST 8080"},
         {.ports = ANY_8080, .networks = "", .expected = "web HOST 8080 proxied:8080"},
         {.labels = WEB_AND("port.m", "80"),
          .ports = ANY_8080 ",'81/tcp':[" BOUND("10.0.0.7", "82") "]",
@@ -249,6 +249,28 @@ static void test_published_ports(void **state)
          .ports = ANY_8080 ",'90/tcp':[" BOUND("10.0.0.7", "9090") "]",
          .expected = "web HOST 8080",
          .warning = "the named port 90 is left out"},
+    };
+    CHECK_ROWS(rows);
+}
+
+#define ROUTE_V4 .host_address = "127.0.0.1", .route_address = "192.0.2.9"
+#define ROUTE_V6 .host_address = "127.0.0.1", .route_address = "2001:db8::9"
+
+static void test_the_default_route_replaces_loopback_only_for_a_port_on_all_addresses(void **state)
+{
+    static const struct row rows[] = {
+        {ROUTE_V4, .ports = ANY_8080, .expected = "web 192.0.2.9 8080"},
+        {ROUTE_V4, .labels = WEB_AND("address", "host"), .ports = ANY_8080, .expected = "web 192.0.2.9 8080"},
+        {ROUTE_V4, .labels = WEB_AND("address", "127.0.0.1"), .ports = ANY_8080, .expected = "web 127.0.0.1 8080"},
+        {ROUTE_V4, .labels = WEB_AND("check", "tcp://"), .ports = ANY_8080, .networks = "",
+         .expected = "web 192.0.2.9 8080 (tcp://:8080 at HOST) proxied:8080"},
+        {ROUTE_V4, .ports = "'80/tcp':[" BOUND("10.0.0.7", "81") "]", .expected = "web 10.0.0.7 81"},
+        {ROUTE_V4, .ports = LOOPBACK, .expected = "web 172.17.0.2 80", .warning = "only on loopback"},
+        {ROUTE_V4, .networks = NETWORK("host", ""), .mode = "host", .expected = "web HOST 80"},
+        {ROUTE_V6, .labels = WEB_AND("port.m", "80"), .ports = ANY_8080, .expected = "web 2001:db8::9 8081 m=8081"},
+        {ROUTE_V6, .labels = WEB_AND("address", "a.example"), .ports = ANY_8080, .expected = "web a.example 8080"},
+        {ROUTE_V6, .ports = "'80/tcp':[" BOUND("0.0.0.0", "81") "]", .expected = "web HOST 81"},
+        {ROUTE_V6, .ports = "'80/tcp':[" BOUND("", "81") "]", .expected = "web HOST 81"},
     };
     CHECK_ROWS(rows);
 }
@@ -469,6 +491,7 @@ int main(void)
         cmocka_unit_test(test_compose),
         cmocka_unit_test(test_main_port),
         cmocka_unit_test(test_published_ports),
+        cmocka_unit_test(test_the_default_route_replaces_loopback_only_for_a_port_on_all_addresses),
         cmocka_unit_test(test_address_label),
         cmocka_unit_test(test_networks),
         cmocka_unit_test(test_agent_in_a_container),

@@ -1,0 +1,106 @@
+"""`rollcall agent` serves a real container only under addresses at which clients reach it."""
+
+import contextlib
+
+import pytest
+
+from application_host import ENGINES, HOST_ADDRESS, SERVER_ADDRESS, ApplicationHost, repeating
+from waiting import wait_until
+
+pytestmark = pytest.mark.engines
+
+WEB = "-l rollcall.service=web --expose 80"
+LOOPBACK = "127.0.0.1"
+only_docker = pytest.mark.parametrize("host", ["docker"], indirect=True)
+
+
+@pytest.fixture(params=ENGINES)
+def host(request, server, tmp_path):
+    with contextlib.closing(ApplicationHost(tmp_path, request.param, server)) as host:
+        host.start_engine(host.engine)
+        yield host
+
+
+def fetch_from_container(host, options=""):
+    """Requests a page from the only address and port that DNS serves."""
+    (address, port), = host.served()
+    authority = f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+    return host.container(host.engine, f"wget -qO- http://{authority}/", options)
+
+
+def create_dual_stack_network(host):
+    host.cli("network create --ipv6 --subnet fd77:1::/64 dual")
+
+
+# ── a single host ──
+
+def test_another_container_reaches_a_published_port_on_a_single_host(host):
+    host.use_local_server()
+    host.start_agent()
+    host.start_container("web1", f"{WEB} -p 8080:80 -l rollcall.check=http://:80/")
+    host.wait_served((HOST_ADDRESS, 8080))
+    assert host.shell("curl -sS web.service.local:8080") == "ok\n"
+    assert f"{HOST_ADDRESS}:8080" in host.rollcall("agent", "--dry-run")
+    assert "level=warn" not in host.agent_log()
+    assert fetch_from_container(host) == "ok\n"
+
+    with repeating(host.served, pause_s=0.002) as samples:
+        host.stop_agent()
+        host.start_agent()
+        host.wait_served(host.start_container("db1", "-l rollcall.service=db --expose 80"), name="db")
+    assert [sample for sample in samples if sample != [(HOST_ADDRESS, 8080)]] == []
+
+    host.rollcall("drain", "--self")
+    host.wait_served()
+
+
+@only_docker
+def test_other_containers_on_a_single_host_keep_their_addresses(host):
+    host.use_local_server()
+    host.start_agent()
+    private = host.start_container("private", f"{WEB} -p {LOOPBACK}:8081:80")
+    host.start_container("labelled", f"{WEB} -p 8082:80 -l rollcall.address={LOOPBACK}")
+    host.start_container("shared", f"{WEB} --network host")
+    host.wait_served(private, (LOOPBACK, 8082), (LOOPBACK, 80))
+
+
+@only_docker
+@pytest.mark.seconds(120)
+def test_a_published_port_follows_the_default_route_and_keeps_its_id(host):
+    host.use_local_server()
+    host.shell("ip route delete default")
+    host.start_agent()
+    host.start_container("web1", f"{WEB} -p 8080:80")
+    host.wait_served((LOOPBACK, 8080))
+    assert f"the host's address is {LOOPBACK}" in host.agent_log()
+    first_id = host.instances()[0]["id"]
+
+    def change_network(script, address):
+        host.shell(script)
+        wait_until(lambda: host.served() == [(address, 8080)], 30, what=f"{address} is served")
+        assert [instance["id"] for instance in host.instances()] == [first_id]
+
+    add_route = f"ip route add default via {SERVER_ADDRESS}"
+    change_network(add_route, HOST_ADDRESS)
+    change_network(f"ip address flush eth0; ip address add 10.77.0.9/24 dev eth0; {add_route}", "10.77.0.9")
+    assert fetch_from_container(host) == "ok\n"
+    change_network("ip address flush eth0", LOOPBACK)
+
+
+@only_docker
+def test_an_option_keeps_the_loopback_address(host):
+    host.use_local_server()
+    host.start_agent("--address", LOOPBACK)
+    host.start_container("web1", f"{WEB} -p 8080:80")
+    host.wait_served((LOOPBACK, 8080))
+
+
+@only_docker
+def test_a_published_port_on_a_single_host_without_ipv4(host):
+    host.use_local_server()
+    host.shell("ip address flush eth0; ip address add fd77::2/64 dev eth0 nodad; ip route add default via fd77::1")
+    create_dual_stack_network(host)
+    host.start_agent()
+    host.start_container("web1", f"{WEB} -p 8080:80")
+    host.wait_served(("fd77::2", 8080))
+    assert fetch_from_container(host, "--network dual") == "ok\n"
