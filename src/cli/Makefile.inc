@@ -53,6 +53,7 @@ libcli_a_SOURCES = \
 	src/cli/doctor/ports.c \
 	src/cli/doctor/search.c \
 	src/cli/doctor/server.c \
+	src/cli/doctor/services.c \
 	src/cli/doctor/shares.c \
 	src/cli/doctor/shares.h \
 	src/cli/doctor/snippet.c \

@@ -33,7 +33,7 @@ static const struct {
     {"forwarding", doctor_forwarding, true}, {"search", doctor_search, true},
     {"containers", doctor_containers, true}, {"lookup", doctor_lookup, true},
     {"ports", doctor_ports, true},           {"balance", doctor_balance, true},
-    {"virtual", doctor_virtual, false},
+    {"virtual", doctor_virtual, false},      {"services", doctor_services, false},
 };
 
 /* On a terminal, shows the name of the running check until its first finding overwrites it. */

@@ -13,8 +13,6 @@
 #include "cli/cluster_status.h"
 #include "cli/doctor/engines.h"
 
-#define FAILING_SERVICES_MAX 3
-
 /* ── server discovery through INFO ── */
 
 /* Returns true if `name` is a subdomain of `domain`. */
@@ -116,27 +114,16 @@ static void set_service(struct doctor *d, const char *name)
         d->service[0] = '\0'; /* too long for a DNS name */
 }
 
-static bool has_healthy_instance(const struct reply *service)
-{
-    const struct reply *states = reply_field_list(service, "states");
-    return reply_field(states, "passing") != NULL || reply_field(states, "warning") != NULL;
-}
-
 /* Sets d->service to the service with the most served instances, because it has the largest DNS response. Leaves it
- * unchanged if LIST fails or no instance is served. Warns of services whose names resolve although nothing works. */
+ * unchanged if LIST fails or no instance is served. */
 static void choose_service(struct doctor *d, struct client *c)
 {
     struct reply list;
     int64_t max_served = 0;
-    unsigned n_warnings = 0;
     if (client_call(c, (const char *const[]){"LIST"}, 1, &list, NULL) != 0)
         return;
     for (size_t i = 0; list.type == REPLY_LIST && i < list.n; i++) {
         int64_t served = reply_field_number(&list.items[i], "served", 0);
-        if (served > 0 && !has_healthy_instance(&list.items[i]) && n_warnings++ < FAILING_SERVICES_MAX) {
-            const char *name = reply_field_text(&list.items[i], "name", "");
-            doctor_report(d, DOCTOR_WARNING, "%s serves only critical instances; see rollcall explain %s", name, name);
-        }
         if (served <= max_served)
             continue;
         max_served = served;

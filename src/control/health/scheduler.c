@@ -660,7 +660,10 @@ static uint64_t regular_due_ms(struct health *h, const struct active_probe *run)
     if (s->is_stand_in)
         interval_ms = MAX(interval_ms, s->plan->instance->checks->min_interval_ms);
     uint32_t spread_ms = (uint32_t)((uint64_t)interval_ms * HEALTH_JITTER_PERCENT / 100);
-    uint64_t due_ms = run->start_ms + interval_ms - spread_ms + rng_below(&h->rng, 2 * spread_ms + 1);
+    /* A firewall's rate limit may count rejected probes too, and early ones would then keep it exceeded. */
+    bool is_critical = s->plan->instance->checks->states[run->check].status == CHECK_CRITICAL;
+    uint32_t early_ms = is_critical && run->check_spec.has_interval ? 0 : spread_ms;
+    uint64_t due_ms = run->start_ms + interval_ms - early_ms + rng_below(&h->rng, early_ms + spread_ms + 1);
     if (run->check_spec.is_adaptive)
         due_ms -= due_ms % BATCH_MS;
     return due_ms;

@@ -214,9 +214,8 @@ static void on_connected(struct dial *d)
         return;
     }
     if (code == ECONNREFUSED && connection_is_unanswered(fd))
-        set_error(d, EHOSTUNREACH, DIAL_REJECTED);
-    else
-        set_error(d, code, dial_strerror(code));
+        code = DIAL_REJECTED;
+    set_error(d, code, dial_strerror(code));
     stop(d);
     try_next(d);
 }

@@ -17,7 +17,7 @@ struct sockaddr;
  * non-blocking socket with TCP_NODELAY. Otherwise `reason` describes the last failure, and `fd` is ERR_LIMIT if this
  * host ran out of descriptors, ports or memory, or else ERR_UNAVAILABLE. `os_errno` is then the cause: EHOSTUNREACH
  * also stands for a failed lookup, and 0 for an address that the filter has rejected. For TCP, ECONNREFUSED means a
- * reset; an ICMP error is EHOSTUNREACH. */
+ * reset; see DIAL_REJECTED. */
 typedef void dial_done_fn(void *arg, int fd, int os_errno, const char *reason);
 
 /* Starts connecting to `host` (copied), a name or an IP address without brackets. `timeout_ms` covers the lookup and

@@ -14,6 +14,8 @@ const char *dial_strerror(int os_errno)
     switch (os_errno) { /* Common errors have their own lower-case messages. */
     case ECONNREFUSED:
         return "connection refused";
+    case DIAL_REJECTED:
+        return "rejected by a firewall (ICMP)";
     case ETIMEDOUT:
         return "request timed out";
     case ECONNRESET:

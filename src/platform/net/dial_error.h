@@ -4,7 +4,8 @@
 
 #include <stdbool.h>
 
-#define DIAL_REJECTED "rejected by ICMP, probably by a firewall"
+/* Takes the place of errno when an ICMP error, rather than a TCP reset, has caused ECONNREFUSED. */
+#define DIAL_REJECTED (-1)
 
 /* Returns whether an errno value means that this host has run out of descriptors, ports or memory. */
 bool dial_is_local_error(int os_errno);

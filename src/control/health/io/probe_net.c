@@ -107,7 +107,7 @@ static struct probe_result failure_of(const struct probe_transfer *t, CURLcode c
         return result_error("connection closed without a response");
     int os_errno = transfer_errno(t);
     if (code == CURLE_COULDNT_CONNECT && os_errno == ECONNREFUSED && t->is_unanswered)
-        return result_of_errno(EHOSTUNREACH, DIAL_REJECTED);
+        os_errno = DIAL_REJECTED;
     if (code == CURLE_COULDNT_CONNECT && os_errno != 0)
         return result_of_errno(os_errno, dial_strerror(os_errno));
     bool has_lost_connection = code == CURLE_RECV_ERROR || code == CURLE_SEND_ERROR;

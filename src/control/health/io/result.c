@@ -6,6 +6,10 @@
 #include "base/duration.h"
 #include "platform/net/dial_error.h"
 
+/* Default probes exceed `ufw limit`. The advice is part of the output, so that it reaches every node and every alert.
+ * checks_reason has room for no more than this. */
+#define REJECTED_SUMMARY "rejected by a firewall (ICMP); if it limits the rate, set interval=10s"
+
 static struct probe_result failure(enum failure_kind kind, const char *summary)
 {
     return (struct probe_result){.status = CHECK_CRITICAL, .kind = kind, .summary = summary};
@@ -40,6 +44,8 @@ struct probe_result result_of_errno(int os_errno, const char *summary)
     switch (os_errno) {
     case ECONNREFUSED:
         return failure(FAILURE_REFUSED, summary);
+    case DIAL_REJECTED:
+        return failure(FAILURE_TIMEOUT, REJECTED_SUMMARY);
     case ETIMEDOUT:
     case EHOSTUNREACH:
     case EHOSTDOWN:

@@ -14,7 +14,7 @@ struct probe_result result_unknown(const char *summary);
 /* The target has responded wrongly, or the check cannot work as it is written. */
 struct probe_result result_error(const char *summary);
 struct probe_result result_timeout(enum timeout_phase phase, const char *summary);
-/* A socket operation has failed with `os_errno`. */
+/* A socket operation has failed with `os_errno`. DIAL_REJECTED has a summary of its own. */
 struct probe_result result_of_errno(int os_errno, const char *summary);
 
 /* Writes a summary such as "timeout after 2s", and returns `out`. A TCP probe passes its full timeout even after a

@@ -69,7 +69,8 @@ def test_only_a_reset_is_a_refusal(server, verdict, kind):
         for n, check in enumerate(checks):
             s.call("REGISTER", f"s{n}", there.address, 80, "CHECK", f"{check} interval=1m")
             assert failure(s, f"s{n}") == kind, check
-            assert ("firewall" in only_check(s, f"s{n}")["output"]) == (kind == "timeout"), check
+            for word in "firewall", "interval=10s":
+                assert (word in only_check(s, f"s{n}")["output"]) == (kind == "timeout"), check
 
 
 @pytest.mark.parametrize("code, timeout, kind", [("echo timeout: connection refused; exit 2", "1m", "error"),

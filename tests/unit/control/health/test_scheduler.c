@@ -232,6 +232,22 @@ static void interval_has_jitter_of_ten_percent(void **state)
     assert_in_range(sum / 1000, 9950, 10050);
 }
 
+/* ufw allows five connections in 30 s and counts a rejected one twice, so three intervals must span that time. */
+static void critical_check_is_never_probed_before_its_interval(void **state)
+{
+    start(10);
+    put("a", "tcp:// interval=10s");
+    uint64_t probe = must_start();
+    for (int i = 0; i < 100; i++) {
+        struct event ev;
+        assert_true(end_probe(probe, CHECK_CRITICAL, "timeout", &ev));
+        feed(&ev);
+        uint64_t ms = wait_due(20000, &probe);
+        if (i > 0) /* The first result made it critical. */
+            assert_in_range(ms, 10000, 11000 + WHEEL_TICK_MS);
+    }
+}
+
 static void interval_counts_from_the_start(void **state)
 {
     start(10);
@@ -1043,6 +1059,7 @@ int main(void)
         TEST(result_becomes_an_event),
         TEST(ttl_checks_are_not_probed),
         TEST(interval_has_jitter_of_ten_percent),
+        TEST(critical_check_is_never_probed_before_its_interval),
         TEST(interval_counts_from_the_start),
         TEST(overrun_does_not_overlap_probes),
         TEST(short_intervals_work),

@@ -1,0 +1,62 @@
+/* Checks of the registered services. The server explains each failure, and the doctor only quotes it. */
+#include "cli/doctor/doctor.h"
+
+#include <string.h>
+
+#include "model/spec/spec.h"
+
+#define FAILING_SERVICES_MAX 3
+
+/* Returns the explanation's sentence about its first critical instance, or NULL. */
+static const char *first_failure(const struct reply *explanation)
+{
+    const struct reply *instances = reply_field_list(explanation, "instances");
+    for (size_t i = 0; i < instances->n; i++)
+        if (strcmp(reply_field_text(&instances->items[i], "state", ""), "critical") == 0)
+            return reply_field_text(&instances->items[i], "text", NULL);
+    return NULL;
+}
+
+/* Warns that the service has the `problem`, with one instance as an example. */
+static void report_failure(struct doctor *d, const char *name, const char *problem)
+{
+    struct reply explanation;
+    cli_fetch_optional(d->cli, "EXPLAIN", name, &explanation);
+    const char *example = first_failure(&explanation);
+    if (example != NULL)
+        doctor_report(d, DOCTOR_WARNING, "%s %s; %s; see rollcall explain %s", name, problem, example, name);
+    else
+        doctor_report(d, DOCTOR_WARNING, "%s %s; see rollcall explain %s", name, problem, name);
+    reply_fini(&explanation);
+}
+
+/* Warns of the first few services in which nothing works, and of any failure in the one that the user has named. */
+static void check_health(struct doctor *d, const struct reply *services, const char *requested)
+{
+    unsigned n_warnings = 0;
+    for (size_t i = 0; i < services->n; i++) {
+        const struct reply *states = reply_field_list(&services->items[i], "states");
+        const char *name = reply_field_text(&services->items[i], "name", "");
+        bool is_requested = label_equal(name, requested);
+        bool is_served = reply_field_number(&services->items[i], "served", 0) > 0;
+        if (reply_field(states, "critical") == NULL)
+            continue;
+        if (reply_field(states, "passing") != NULL || reply_field(states, "warning") != NULL) {
+            if (is_requested)
+                report_failure(d, name, "has a critical instance");
+        } else if (is_requested || n_warnings++ < FAILING_SERVICES_MAX) {
+            report_failure(d, name, is_served ? "serves only critical instances" : "has no healthy instance");
+        }
+    }
+}
+
+void doctor_services(struct doctor *d)
+{
+    char label[DOCTOR_NAME_MAX];
+    const char *requested = d->requested_name != NULL ? doctor_service_label(d, label) : "";
+    struct reply services = {.type = REPLY_NULL};
+    if (d->info.len > 0)
+        cli_fetch_optional(d->cli, "LIST", NULL, &services);
+    check_health(d, &services, requested);
+    reply_fini(&services);
+}
