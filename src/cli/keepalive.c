@@ -65,7 +65,7 @@ static void on_registered(struct keepalive *k, const struct reply *reply)
     buf_fini(&out);
     set_unit_status("Registered as", k->lease.id);
     if (is_first) {
-        registration_warn_if_hidden(k->registration);
+        registration_comment_on_name(k->registration, k->cli->is_json);
     } else if (strcmp(k->id, k->lease.id) != 0) { /* The ID is derived from a new address. */
         strcpy(k->replaced.id, k->id);
         k->replaced.may_be_on_server = true;

@@ -110,8 +110,22 @@ uint32_t registration_renew_timeout_s(const struct registration *r)
     return (uint32_t)number_or(r->renew_timeout, UINT32_MAX, 0);
 }
 
-void registration_warn_if_hidden(const struct registration *r)
+bool registration_url_note(const char *service, char out[URL_NOTE_MAX])
 {
+    char hyphenated[SERVICE_NAME_MAX + 1];
+    if (strchr(service, '_') == NULL || service_name_check(service, NULL) != 0 || !service_name_is_in_dns(service))
+        return false;
+    snprintf(out, URL_NOTE_MAX,
+             "in URLs, write %s as %s, which also resolves; some HTTP servers and clients reject underscores", service,
+             label_fold(service, hyphenated));
+    return true;
+}
+
+void registration_comment_on_name(const struct registration *r, bool is_json)
+{
+    char note[URL_NOTE_MAX];
+    if (!is_json && registration_url_note(r->service, note)) /* `run --json` writes its events to stderr. */
+        cli_fail(CLI_OK, "note: %s", note);
     if (!service_name_is_in_dns(r->service))
         cli_fail(CLI_OK, "warning: %s will not resolve, because DNS does not serve a service name with a dot",
                  r->service);

@@ -49,8 +49,11 @@ void registration_describe(const struct registration *r, const struct reply *rep
                            struct buf *out);
 /* Returns the RENEW_TIMEOUT, or 0 if there is none or the server will reject it. */
 uint32_t registration_renew_timeout_s(const struct registration *r);
-/* Warns if the registered service cannot be served in DNS. */
-void registration_warn_if_hidden(const struct registration *r);
+#define URL_NOTE_MAX 256
+/* Returns true, with a sentence that gives the spelling for URLs, if DNS serves the name and it has an underscore. */
+bool registration_url_note(const char *service, char out[URL_NOTE_MAX]);
+/* Says on stderr if the service's name cannot be served in DNS, or needs another spelling in URLs. */
+void registration_comment_on_name(const struct registration *r, bool is_json);
 /* Adds the default RENEW_TIMEOUT for a client that keeps renewing, unless the registration has its own.
  * Call it once, after all options. */
 void registration_add_renew_timeout(struct registration *r);

@@ -48,7 +48,7 @@ static int register_once(struct cli *cli, const struct registration *r)
         status = cli_expect(&reply, REPLY_LIST, 3);
     if (status != CLI_OK)
         return status;
-    registration_warn_if_hidden(r);
+    registration_comment_on_name(r, cli->is_json);
     registration_describe(r, &reply, cli->is_json, REGISTERED_ONCE, &out);
     status = cli_print(&out);
     reply_fini(&reply);

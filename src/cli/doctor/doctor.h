@@ -138,7 +138,7 @@ void doctor_server(struct doctor *d);
  * domain at all, clears d->address, so that the checks that need it are skipped. */
 void doctor_dns(struct doctor *d);
 void doctor_consul(struct doctor *d);     /* warns of a stalled import, and of hosts that contend for an ID */
-void doctor_services(struct doctor *d);   /* says why services fail their checks */
+void doctor_services(struct doctor *d);   /* says why services fail their checks, and how URLs must spell them */
 void doctor_etcd(struct doctor *d);       /* reports the etcd status seen by the server */
 void doctor_nsswitch(struct doctor *d);   /* checks that nsswitch.conf lets lookups reach DNS; sets uses_resolved */
 void doctor_hosts(struct doctor *d);      /* checks that /etc/hosts does not override the service name */

@@ -3,6 +3,7 @@
 
 #include <string.h>
 
+#include "cli/registration.h"
 #include "model/spec/spec.h"
 
 #define FAILING_SERVICES_MAX 3
@@ -50,6 +51,17 @@ static void check_health(struct doctor *d, const struct reply *services, const c
     }
 }
 
+/* Gives the spelling for URLs of the requested name or, without one, of the first service that needs it. */
+static void check_names(struct doctor *d, const struct reply *services, const char *requested)
+{
+    char note[URL_NOTE_MAX];
+    bool has_note = registration_url_note(requested, note);
+    for (size_t i = 0; requested[0] == '\0' && !has_note && i < services->n; i++)
+        has_note = registration_url_note(reply_field_text(&services->items[i], "name", ""), note);
+    if (has_note)
+        doctor_report(d, DOCTOR_OK, "%s", note);
+}
+
 void doctor_services(struct doctor *d)
 {
     char label[DOCTOR_NAME_MAX];
@@ -58,5 +70,6 @@ void doctor_services(struct doctor *d)
     if (d->info.len > 0)
         cli_fetch_optional(d->cli, "LIST", NULL, &services);
     check_health(d, &services, requested);
+    check_names(d, &services, requested);
     reply_fini(&services);
 }

@@ -2,9 +2,11 @@
 
 import json
 import signal
+import socket
 
 import pytest
 
+from cli_process import CliProcess
 from http_client import http_request
 from listing import instance, listed
 from waiting import wait_until
@@ -171,6 +173,32 @@ def test_other_names_are_accepted_as_in_consul(s):
         assert "warning: " + name + " will not resolve" in s.cli("register", "--id", "x", name, "10.0.0.8:80").stderr
         assert [i["id"] for i in json.loads(s.cli("ls", "--json", name).stdout)] == ["x"]
     assert run(s, "ls").stdout.count("not in DNS") == 4
+
+
+def test_name_with_an_underscore_gets_its_spelling_for_urls(server, tmp_path):
+    s = server()
+    note = "in URLs, write user_service as user-service"
+
+    def notes_of_doctor(*name):
+        found = json.loads(s.cli("doctor", "--json", "--root", tmp_path, *name, check=False).stdout)
+        return [(f["state"], f["message"].split(",")[1]) for f in found if "in URLs" in f["message"]]
+
+    assert s.cli("register", "web-shop", "10.0.0.6:80").stderr == ""
+    assert "URL" not in s.cli("register", "v2.old_shop", "10.0.0.6:80").stderr
+    assert notes_of_doctor() == []
+
+    done = s.cli("register", "user_service", "10.0.0.7:80")
+    assert done.stderr.count(note) == 1 and "URL" not in done.stdout
+    assert s.query_records(s.name("user-service"), "A") == ["10.0.0.7"]
+    assert s.cli("register", "--json", "video_service", "10.0.0.8:80").stderr == ""
+    assert [state for state, _ in notes_of_doctor()] == ["ok"]
+    assert notes_of_doctor("video_service") == [("ok", " write video_service as video-service")]
+    assert notes_of_doctor("web-shop") == notes_of_doctor("_web-shop._tcp") == []
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        endpoint = ["--address", "127.0.0.1", "--port", listener.getsockname()[1]]
+        with CliProcess(s, "run", "--service", "user_service", *endpoint, "--", "sleep", 600) as process:
+            process.wait_error(note)
 
 
 def test_service_that_is_older_than_the_domain_stays_usable(server):
