@@ -488,6 +488,10 @@ int endpoint_choose(const struct translation_input *in, const struct labels *l, 
         rc = choose_on_own_network(owner, l, agent, out, warnings, e);
     if (has_explicit_address(l))
         CSTR_COPY(out->address, l->address);
+    size_t len = strlen(out->probe_address);
+    bool is_own_pair = strncmp(out->address, out->probe_address, len) == 0 && out->address[len] == ',';
+    if (is_own_pair && !has_explicit_address(l))
+        CSTR_COPY(out->probe_ipv6, out->address + len + 1);
     bool has_host_address = rc == 0 && strcmp(out->address, SOURCE_HOST_ADDRESS) == 0;
     if (has_host_address && agent->is_address_chosen && host_is_loopback(agent->host_address))
         buf_printf(warnings,

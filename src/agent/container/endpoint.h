@@ -35,6 +35,8 @@ struct endpoint {
 
     /* The IP address at which the agent reaches the container, SOURCE_HOST_ADDRESS, or "" if there is none. */
     char probe_address[IP_ADDRESS_TEXT_MAX];
+    /* If `address` is `probe_address` and the container's IPv6 address beside it, the latter; otherwise "". */
+    char probe_ipv6[IP_ADDRESS_TEXT_MAX];
     enum {
         ENDPOINT_DIRECT,  /* All ports of `probe_address` are the container's. */
         ENDPOINT_SHARED,  /* The container uses the host's network. */

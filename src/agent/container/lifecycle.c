@@ -1,17 +1,18 @@
 /* The port is probed only while there is doubt: until it first accepts a connection, after a stop signal that the
- * container has survived, while the engine is away, and while a better port may yet open. An idle container
- * costs nothing. */
+ * container has survived, while the engine is away, and while a better port or a second address may yet open.
+ * Otherwise an idle container costs nothing. */
 #include "agent/container/lifecycle.h"
 
 #include "base/minmax.h"
 
-#define UNNAMED_SIGNAL_MS     5000U /* An exit within this time is the effect of the signal. */
-#define STATUS_SIGNALED       128   /* plus the number of the signal */
-#define EARLY_EXIT_S          10    /* Docker itself takes a shorter run for a failed start. */
-#define PROBE_DELAY_MIN_MS    50U
-#define PROBE_DELAY_MAX_MS    5000U
-#define PROBE_DELAY_ORPHAN_MS 1000U
-#define PROBE_DELAY_DIVISOR   10 /* Probing adds at most a tenth to the time that a container takes to start. */
+#define UNNAMED_SIGNAL_MS          5000U /* An exit within this time is the effect of the signal. */
+#define STATUS_SIGNALED            128   /* plus the number of the signal */
+#define EARLY_EXIT_S               10    /* Docker itself takes a shorter run for a failed start. */
+#define PROBE_DELAY_MIN_MS         50U
+#define PROBE_DELAY_MAX_MS         5000U
+#define PROBE_DELAY_ADDRESS_MAX_MS 60000U /* Most servers never open their second address. */
+#define PROBE_DELAY_ORPHAN_MS      1000U
+#define PROBE_DELAY_DIVISOR        10 /* Probing adds at most a tenth to the time that a container takes to start. */
 
 bool lifecycle_is_current(const struct container_lifecycle *l, double event_s)
 {
@@ -116,6 +117,15 @@ void lifecycle_probed(struct container_lifecycle *l, enum port_state result, uin
         l->orphan_until_ms = now_ms + LIFECYCLE_ORPHAN_MS;
 }
 
+struct dual_stack dual_stack_update(struct dual_stack known, struct dual_stack results)
+{
+    if (results.ipv4 == PORT_OPEN || results.ipv4 == PORT_CLOSED)
+        known.ipv4 = results.ipv4;
+    if (results.ipv6 == PORT_OPEN || results.ipv6 == PORT_CLOSED)
+        known.ipv6 = results.ipv6;
+    return known;
+}
+
 void lifecycle_orphaned(struct container_lifecycle *l, uint64_t now_ms)
 {
     if (l->orphan_until_ms == 0)
@@ -165,21 +175,39 @@ bool lifecycle_is_no_server(const struct container_lifecycle *l)
     return l->is_port_optional && is_held_by_port(l) && l->starting_until_ms == 0;
 }
 
+/* Returns whether the main port may yet be replaced, or may yet open at another address. */
+static bool has_alternatives(const struct container_lifecycle *l)
+{
+    return l->has_other_ports || l->is_dual_stack;
+}
+
+bool lifecycle_seeks_address(const struct container_lifecycle *l)
+{
+    bool are_both_open = l->addresses.ipv4 == PORT_OPEN && l->addresses.ipv6 == PORT_OPEN;
+    return l->is_dual_stack && l->port == PORT_OPEN && !are_both_open;
+}
+
+static uint64_t back_off_ms(const struct container_lifecycle *l, uint64_t delay_max_ms)
+{
+    uint64_t delay_ms = 0;
+    if (l->probed_ms > l->waiting_since_ms)
+        delay_ms = (l->probed_ms - l->waiting_since_ms) / PROBE_DELAY_DIVISOR;
+    return l->probed_ms + MIN(MAX(delay_ms, PROBE_DELAY_MIN_MS), delay_max_ms);
+}
+
 uint64_t lifecycle_next_probe_ms(const struct container_lifecycle *l)
 {
     if (!l->has_port || l->state.is_paused || l->state.health == CHECK_CRITICAL)
         return LIFECYCLE_NEVER;
     if (l->port == PORT_UNKNOWN && l->probed_ms == 0)
         return 0;
-    bool seeks_port = l->has_better_port || (l->has_other_ports && l->port == PORT_CLOSED);
-    if (l->port == PORT_UNKNOWN || is_held_by_port(l) || seeks_port) {
-        uint64_t delay_ms = 0;
-        if (l->probed_ms > l->waiting_since_ms)
-            delay_ms = (l->probed_ms - l->waiting_since_ms) / PROBE_DELAY_DIVISOR;
-        return l->probed_ms + MIN(MAX(delay_ms, PROBE_DELAY_MIN_MS), PROBE_DELAY_MAX_MS);
-    }
+    bool seeks_port = l->has_better_port || (has_alternatives(l) && l->port == PORT_CLOSED);
+    if (l->port == PORT_UNKNOWN || is_held_by_port(l) || seeks_port)
+        return back_off_ms(l, PROBE_DELAY_MAX_MS);
     if (l->orphan_until_ms != 0 && l->was_open)
         return l->probed_ms + PROBE_DELAY_ORPHAN_MS;
+    if (lifecycle_seeks_address(l))
+        return back_off_ms(l, PROBE_DELAY_ADDRESS_MAX_MS);
     return LIFECYCLE_NEVER;
 }
 
@@ -199,7 +227,7 @@ static bool awaits_probe(const struct container_lifecycle *l)
 {
     if (!l->has_port || l->port != PORT_UNKNOWN || l->state.health == CHECK_CRITICAL)
         return false;
-    return l->state.health == CHECK_NONE || l->has_other_ports || is_cut_off(l);
+    return l->state.health == CHECK_NONE || has_alternatives(l) || is_cut_off(l);
 }
 
 struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l)
@@ -209,6 +237,10 @@ struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l)
         .is_draining = l->drain_until_ms != 0 || l->state.is_stopping,
         .is_starting = l->starting_until_ms != 0,
     };
+    if (l->is_dual_stack) {
+        v.omits_ipv4 = l->addresses.ipv4 == PORT_CLOSED && l->addresses.ipv6 == PORT_OPEN;
+        v.omits_ipv6 = l->addresses.ipv6 == PORT_CLOSED && l->addresses.ipv4 == PORT_OPEN;
+    }
     if (l->state.is_paused) {
         v.output = "the container is paused";
     } else if (awaits_probe(l)) {

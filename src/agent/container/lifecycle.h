@@ -16,6 +16,11 @@ enum port_state {
     PORT_UNREACHABLE, /* Nothing answers, so the agent may have no route to the container. */
 };
 
+/* The main port at each address of a dual-stack container. */
+struct dual_stack {
+    enum port_state ipv4, ipv6;
+};
+
 struct container_lifecycle { /* initially zero */
     bool is_inspected;
     struct api_state state;
@@ -28,10 +33,11 @@ struct container_lifecycle { /* initially zero */
     uint64_t drain_until_ms;          /* 0 if it is not draining */
 
     bool has_port; /* It has a TCP port that the agent may probe. */
-    /* The caller sets these after each inspection, from struct port_choices. */
-    bool has_other_ports, has_better_port, is_port_optional;
+    /* The caller sets these after each inspection, from the translation. */
+    bool has_other_ports, has_better_port, is_port_optional, is_dual_stack;
     bool was_open;
-    enum port_state port;
+    enum port_state port;        /* PORT_OPEN if it is open at any address */
+    struct dual_stack addresses; /* Each is PORT_UNKNOWN until it has accepted or refused a connection. */
     uint64_t waiting_since_ms, probed_ms;
 
     uint64_t starting_until_ms; /* the end of the start allowance, or 0 once it is over */
@@ -42,7 +48,8 @@ struct lifecycle_verdict {
     enum check_status health; /* CHECK_NONE until the first probe has ended */
     const char *output;       /* a constant */
     bool is_draining;
-    bool is_starting; /* see struct source_instance */
+    bool is_starting;            /* see struct source_instance */
+    bool omits_ipv4, omits_ipv6; /* That address refuses connections, and the other accepts them. */
 };
 
 /* Applies an inspection of the running container. Returns true if it has been restarted since the previous one. */
@@ -60,6 +67,8 @@ bool lifecycle_is_crash(const struct container_lifecycle *l, int exit_status, bo
 bool lifecycle_has_quit_early(const struct container_lifecycle *l, const struct api_state *state, double now_s);
 /* Applies the result of a probe. PORT_UNKNOWN means that the agent could not make it. */
 void lifecycle_probed(struct container_lifecycle *l, enum port_state result, uint64_t now_ms);
+/* Returns `known`, updated with the results that are conclusive. A timeout says nothing about the listener. */
+struct dual_stack dual_stack_update(struct dual_stack known, struct dual_stack results);
 /* Notes that the engine has stopped answering. The next inspection ends that state. */
 void lifecycle_orphaned(struct container_lifecycle *l, uint64_t now_ms);
 /* Ends a drain or a start allowance that has lasted too long. Call it before lifecycle_verdict. */
@@ -68,6 +77,8 @@ void lifecycle_advance(struct container_lifecycle *l, uint64_t now_ms);
 bool lifecycle_is_abandoned(const struct container_lifecycle *l, uint64_t now_ms);
 /* Returns whether the container has not opened an optional port within its start allowance, and is not registered. */
 bool lifecycle_is_no_server(const struct container_lifecycle *l);
+/* Returns whether the main port of a dual-stack container is open, but not known to be so at both addresses. */
+bool lifecycle_seeks_address(const struct container_lifecycle *l);
 
 /* These return the time of the next probe and of the next lifecycle_advance, or LIFECYCLE_NEVER. */
 uint64_t lifecycle_next_probe_ms(const struct container_lifecycle *l);

@@ -135,6 +135,7 @@ static int translate_labels(const struct translation_input *in, struct labels *l
     if (l->project != NULL)
         CSTR_COPY(out->project, l->project);
     strcpy(out->probe_address, ep.probe_address);
+    strcpy(out->probe_ipv6, ep.probe_ipv6);
     out->choices = ep.choices;
     out->is_proxied = ep.access == ENDPOINT_PROXIED;
     return build_spec(in->container, l, &ep, checks, &out->spec, e);

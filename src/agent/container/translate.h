@@ -11,7 +11,7 @@ struct translation {
     char service[SERVICE_NAME_MAX + 1];
     char project[SERVICE_NAME_MAX + 1]; /* the Compose project if `service` comes from Compose, or "" */
 
-    char probe_address[IP_ADDRESS_TEXT_MAX]; /* as in struct endpoint */
+    char probe_address[IP_ADDRESS_TEXT_MAX], probe_ipv6[IP_ADDRESS_TEXT_MAX]; /* as in struct endpoint */
     struct port_choices choices;
     bool is_proxied; /* A proxy accepts connections there even while the container does not. */
 };

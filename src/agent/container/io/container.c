@@ -14,6 +14,7 @@
 #include "base/io/clock.h"
 #include "base/io/timer.h"
 #include "base/minmax.h"
+#include "base/must.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
 
@@ -26,7 +27,6 @@
 #define PODMAN_HEALTH_WAIT_MS 300 /* Podman reports a probe before it stores the result. */
 
 static void refresh(struct container *c);
-static void start_probe(struct container *c, size_t choice);
 
 void container_table_wake(struct container_table *t)
 {
@@ -125,16 +125,20 @@ static void put(struct container *c, struct lifecycle_verdict verdict, const cha
         return;
     char origin[sizeof(SOURCE_CONTAINER) + CONTAINER_NAME_MAX + REMARK_SIZE];
     snprintf(origin, sizeof(origin), SOURCE_CONTAINER "%s%s", c->name, remark);
+    const char *address = verdict.omits_ipv4 ? t->probe_ipv6 : t->probe_address;
+    struct instance_spec *narrowed = NULL;
+    if (verdict.omits_ipv4 || verdict.omits_ipv6)
+        must(xcheck_code(spec_with_address(t->spec, address, &narrowed)) == 0);
     const struct source_instance instance = {
         .service = t->service,
-        .spec = t->spec,
+        .spec = narrowed != NULL ? narrowed : t->spec,
         .origin = origin,
         .has_health = true,
         .health = verdict.health,
         .output = verdict.output,
         .is_draining = verdict.is_draining,
         .is_starting = verdict.is_starting,
-        .check_address = t->probe_address[0] != '\0' ? t->probe_address : NULL,
+        .check_address = address[0] != '\0' ? address : NULL,
         .is_confined = true,
     };
     struct err e;
@@ -145,6 +149,7 @@ static void put(struct container *c, struct lifecycle_verdict verdict, const cha
         warn_of_conflicts(c);
         c->is_put = true;
     }
+    spec_unref(narrowed);
     c->is_unseen = false;
     settle(c);
 }
@@ -195,20 +200,49 @@ static void remove_container(struct container *c)
 
 /* ── probes and timers ── */
 
+static void probe_address(struct container *c)
+{
+    const struct translation *t = &c->translation;
+    const char *address = c->probes_ipv6 ? t->probe_ipv6 : t->probe_address;
+    if (strcmp(address, SOURCE_HOST_ADDRESS) == 0)
+        address = c->table->host_address;
+    char first[ADDRESS_TEXT_MAX];
+    CSTR_COPY_UNTIL(first, address, ",");
+    /* If the host's address is a name, loopback is the next best. */
+    struct address parsed;
+    if (address_parse(first, &parsed, NULL) != 0 || parsed.host != NULL)
+        strcpy(first, "127.0.0.1");
+    port_probe_start(&c->probe, first, t->choices.ports[c->probed_choice].probed, t->is_proxied);
+}
+
+/* Of two addresses, one that is not known to be open comes first. */
+static void start_probe(struct container *c, size_t choice)
+{
+    c->probed_choice = choice;
+    c->probes_ipv6 = c->lifecycle.is_dual_stack && c->lifecycle.addresses.ipv4 == PORT_OPEN;
+    c->is_second_probe = false;
+    c->results = (struct dual_stack){0};
+    probe_address(c);
+}
+
+static bool doubts_main(const struct container *c)
+{
+    return c->lifecycle.port != PORT_OPEN || c->lifecycle.orphan_until_ms != 0;
+}
+
 /* Returns how many choices a round of probes tries. Once the main port has been open, only a better one replaces it. */
 static size_t count_choices(const struct container *c)
 {
     const struct port_choices *choices = &c->translation.choices;
     if (!c->lifecycle.was_open)
         return choices->n;
-    bool doubts_main = c->lifecycle.port != PORT_OPEN || c->lifecycle.orphan_until_ms != 0;
-    return doubts_main ? choices->main + 1 : choices->main;
+    bool includes_main = doubts_main(c) || lifecycle_seeks_address(&c->lifecycle);
+    return includes_main ? choices->main + 1 : choices->main;
 }
 
 /* A round of probes tries the choices in order, until one is open. The lifecycle learns only of the main port. */
-static void on_probed(struct port_probe *probe, enum port_state result)
+static void end_choice(struct container *c, enum port_state result)
 {
-    struct container *c = CONTAINER_OF(probe, struct container, probe);
     const struct port_choices *choices = &c->translation.choices;
     bool is_main = c->probed_choice == choices->main;
     if (!is_main && (result != PORT_OPEN || c->engine->state != ENGINE_UP))
@@ -223,6 +257,7 @@ static void on_probed(struct port_probe *probe, enum port_state result)
     }
     if (result == PORT_OPEN && !is_main) {
         container_request_inspection(c); /* Its translation changes the main port. */
+        c->lifecycle.addresses = dual_stack_update((struct dual_stack){0}, c->results);
         lifecycle_probed(&c->lifecycle, PORT_UNKNOWN, clock_mono_ms());
         return;
     }
@@ -237,20 +272,35 @@ static void on_probed(struct port_probe *probe, enum port_state result)
     refresh(c);
 }
 
-static void start_probe(struct container *c, size_t choice)
+/* A choice of a dual-stack container takes two probes, and is open if either address accepts. */
+static void on_probed(struct port_probe *probe, enum port_state result)
 {
-    const struct translation *t = &c->translation;
-    const char *address = t->probe_address;
-    if (strcmp(address, SOURCE_HOST_ADDRESS) == 0)
-        address = c->table->host_address;
-    char first[ADDRESS_TEXT_MAX];
-    CSTR_COPY_UNTIL(first, address, ",");
-    /* If the host's address is a name, loopback is the next best. */
-    struct address parsed;
-    if (address_parse(first, &parsed, NULL) != 0 || parsed.host != NULL)
-        strcpy(first, "127.0.0.1");
-    c->probed_choice = choice;
-    port_probe_start(&c->probe, first, t->choices.ports[choice].probed, t->is_proxied);
+    struct container *c = CONTAINER_OF(probe, struct container, probe);
+    struct container_lifecycle *l = &c->lifecycle;
+    if (!l->is_dual_stack) {
+        end_choice(c, result);
+        return;
+    }
+    if (c->probes_ipv6)
+        c->results.ipv6 = result;
+    else
+        c->results.ipv4 = result;
+    bool is_main = c->probed_choice == c->translation.choices.main;
+    struct dual_stack known = dual_stack_update(l->addresses, c->results);
+    if (c->is_second_probe) {
+        if (is_main)
+            l->addresses = known;
+        end_choice(c, c->results.ipv6 == PORT_OPEN ? PORT_OPEN : c->results.ipv4);
+        return;
+    }
+    bool has_news = known.ipv4 != l->addresses.ipv4 || known.ipv6 != l->addresses.ipv6;
+    if (is_main && !has_news && !doubts_main(c)) { /* The application is spared a needless connection. */
+        end_choice(c, PORT_UNKNOWN);
+        return;
+    }
+    c->is_second_probe = true;
+    c->probes_ipv6 = !c->probes_ipv6;
+    probe_address(c);
 }
 
 static void arm_timer(struct container *c)
@@ -352,6 +402,7 @@ static void apply_running(struct container *c, const struct inspection *i)
     }
     c->lifecycle.has_other_ports = t->choices.n > 1;
     c->lifecycle.has_better_port = t->choices.main > 0;
+    c->lifecycle.is_dual_stack = t->probe_ipv6[0] != '\0' && t->choices.n > 0;
     c->lifecycle.is_port_optional = t->choices.is_optional && !is_known_server(c);
 }
 

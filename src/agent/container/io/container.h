@@ -60,8 +60,11 @@ struct container {
     struct translation translation;
     struct container_lifecycle lifecycle;
     struct port_probe probe;
-    size_t probed_choice; /* the index of the probe's port in translation.choices */
-    uint16_t open_port;   /* see struct translation_input */
+    size_t probed_choice;      /* the index of the probe's port in translation.choices */
+    bool probes_ipv6;          /* The probe goes to translation.probe_ipv6. */
+    bool is_second_probe;      /* The other address has been probed for that port already. */
+    struct dual_stack results; /* of these two probes */
+    uint16_t open_port;        /* see struct translation_input */
     ev_timer timer;
 };
 

@@ -5,6 +5,7 @@ import contextlib
 import pytest
 
 from application_host import ENGINES, HOST_ADDRESS, SERVER_ADDRESS, ApplicationHost, repeating
+from dns_client import records
 from waiting import wait_until
 
 pytestmark = pytest.mark.engines
@@ -104,3 +105,70 @@ def test_a_published_port_on_a_single_host_without_ipv4(host):
     host.start_container("web1", f"{WEB} -p 8080:80")
     host.wait_served(("fd77::2", 8080))
     assert fetch_from_container(host, "--network dual") == "ok\n"
+
+
+# ── dual-stack containers ──
+
+ON_IPV4 = "httpd -f -h /www -p 0.0.0.0:80"
+
+
+def start_dual_stack(host, command, options=""):
+    """Starts the agent and the container web1. Returns the container's IPv4 and IPv6 addresses."""
+    create_dual_stack_network(host)
+    host.start_agent()
+    host.start_container("web1", f"{WEB} --network dual {options}", command)
+    network = host.inspect("web1")["NetworkSettings"]["Networks"]["dual"]
+    return network["IPAddress"], network["GlobalIPv6Address"]
+
+
+def listen(host, endpoint):
+    """Starts a server in web1. It repeats the attempt, because a new IPv6 address may still be tentative."""
+    host.cli(f"exec web1 sh -c 'until httpd -h /www -p {endpoint}; do sleep 0.1; done'")
+
+
+def addresses(host):
+    with host.server_host:
+        return [address for kind in ("A", "AAAA")
+                for address in records(host.server.query("web.service.local", kind), kind)]
+
+
+def wait_addresses(host, *expected):
+    with contextlib.suppress(AssertionError):
+        wait_until(lambda: addresses(host) == list(expected))
+    assert addresses(host) == list(expected), host.agent_log()
+
+
+def test_a_refusing_ipv6_address_is_omitted_until_it_listens(host):
+    ipv4, ipv6 = start_dual_stack(host, ON_IPV4)
+    wait_addresses(host, ipv4)
+    with repeating(lambda: addresses(host), pause_s=0.002) as samples:
+        host.stop_agent()
+        host.start_agent()
+        host.wait_served(host.start_container("db1", "-l rollcall.service=db --expose 80"), name="db")
+    assert [sample for sample in samples if sample != [ipv4]] == []
+
+    listen(host, f"[{ipv6}]:80")
+    wait_addresses(host, ipv4, ipv6)
+
+
+@only_docker
+def test_a_server_on_both_addresses_keeps_both(host):
+    wait_addresses(host, *start_dual_stack(host, "httpd -f -h /www"))
+
+
+@only_docker
+def test_a_late_server_on_ipv6_alone_is_served_and_checked_there(host):
+    ipv4, ipv6 = start_dual_stack(host, "sleep 1000", "-l rollcall.check=http://:80/")
+    wait_until(lambda: [(i["address"], i["state"]) for i in host.instances()] == [(f"{ipv4},{ipv6}", "starting")])
+    listen(host, f"[{ipv6}]:80")
+    wait_addresses(host, ipv6)
+    assert fetch_from_container(host, "--network dual") == "ok\n"
+
+
+@only_docker
+def test_an_address_that_times_out_is_not_omitted(host):
+    host.shell("ip6tables -A OUTPUT -p tcp --dport 80 -j DROP")
+    ipv4, ipv6 = start_dual_stack(host, ON_IPV4)
+    wait_addresses(host, ipv4, ipv6)
+    host.shell("ip6tables -F OUTPUT")
+    wait_addresses(host, ipv4)

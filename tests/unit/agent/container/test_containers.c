@@ -28,14 +28,16 @@
 
 #define WEB           "'rollcall.service':'web'"
 #define THREE_PORTS   "'80/tcp':null,'443/tcp':null,'8080/tcp':null"
+#define DUAL_STACK    "'bridge':{'IPAddress':'172.17.0.2','GlobalIPv6Address':'fd00::2'}"
 #define ALWAYS        "'RestartPolicy':{'Name':'always'}"
 #define JOINS(owner)  "'NetworkMode':'container:" owner "'"
 #define INSPECT(id)   "/containers/" id "/json "
 #define INSPECT_IMAGE "/images/" IMAGE "/json "
 
-#define STARTING(port) "put container a 172.17.0.2:" #port " critical starting; "
-#define PASSING(port)  "put container a 172.17.0.2:" #port " passing starting; "
-#define CRASH          "container_crashed; crash a; "
+#define STARTING(port)     "put container a 172.17.0.2:" #port " critical starting; "
+#define PASSING(port)      "put container a 172.17.0.2:" #port " passing starting; "
+#define BOTH(port, status) "put container a 172.17.0.2,fd00::2:" #port " " #status " starting; "
+#define CRASH              "container_crashed; crash a; "
 #define UNSEEN_CRASH(status)                                                                                           \
     "put container a (exit status " #status ") " SOURCE_HOST_ADDRESS ":0 critical starting; " CRASH
 
@@ -61,6 +63,7 @@ static struct fixture {
     struct {
         struct port_probe *probe;
         uint16_t port;
+        bool is_ipv6;
     } probes[4];
     json_t *instances;   /* the description of what was last put, by key */
     struct buf log;      /* the changes of the inventory, and the names of the logged events */
@@ -73,6 +76,7 @@ static struct fixture {
     json_t *documents; /* by path */
     bool is_slow, is_failing, is_in_container;
     enum port_state ports[UINT16_MAX + 1]; /* PORT_UNKNOWN stands for PORT_CLOSED. */
+    enum port_state ipv6_ports[UINT16_MAX + 1];
 } f;
 
 /* ── fakes ── */
@@ -190,9 +194,10 @@ void port_probe_start(struct port_probe *p, const char *address, uint16_t port, 
         i++;
     f.probes[i].probe = p;
     f.probes[i].port = port;
+    f.probes[i].is_ipv6 = strchr(address, ':') != NULL;
     p->is_active = true;
     CSTR_COPY(f.probed_address, address);
-    buf_printf(&f.probed, "%u ", port);
+    buf_printf(&f.probed, "%u%s ", port, f.probes[i].is_ipv6 ? "/v6" : "");
 }
 
 void port_probe_cancel(struct port_probe *p)
@@ -282,7 +287,7 @@ static bool step(void)
         if (f.requests[i].is_pending && !f.is_slow) {
             respond(&f.requests[i]);
         } else if (probe != NULL) {
-            enum port_state result = f.ports[f.probes[i].port];
+            enum port_state result = (f.probes[i].is_ipv6 ? f.ipv6_ports : f.ports)[f.probes[i].port];
             port_probe_cancel(probe);
             probe->done(probe, result != PORT_UNKNOWN ? result : PORT_CLOSED);
         } else if (timer != NULL && (uint64_t)timer->at <= f.now_ms) {
@@ -452,6 +457,86 @@ static void test_a_container_without_a_port_is_served_at_once(void **state)
     start();
     assert_did(PASSING(0));
     assert_probed("");
+}
+
+static void test_a_refusing_address_is_omitted_until_it_accepts(void **state)
+{
+    DESCRIBE(.networks = DUAL_STACK);
+    start();
+    assert_did(BOTH(80, critical));
+    assert_probed("80 80/v6 ");
+    f.ports[80] = PORT_OPEN;
+    pass(50);
+    assert_did(PASSING(80));
+    assert_probed("80 80/v6 ");
+    f.ipv6_ports[80] = PORT_UNREACHABLE;
+    pass(100);
+    assert_did("");
+    assert_probed("80/v6 80/v6 ");
+    f.ipv6_ports[80] = PORT_OPEN;
+    pass(1000);
+    assert_did(BOTH(80, passing));
+    assert_probed("80/v6 80 ");
+}
+
+static void test_an_omitted_address_finally_costs_one_probe_per_minute(void **state)
+{
+    DESCRIBE(.networks = DUAL_STACK);
+    f.ipv6_ports[80] = PORT_OPEN;
+    start();
+    assert_did("put container a fd00::2:80 passing starting; ");
+    pass(3600000);
+    buf_reset(&f.probed);
+    pass(180000);
+    assert_probed("80 80 80 ");
+}
+
+static void test_an_address_that_times_out_is_served_until_it_refuses(void **state)
+{
+    DESCRIBE(.networks = DUAL_STACK);
+    f.ports[80] = PORT_OPEN;
+    f.ipv6_ports[80] = PORT_UNREACHABLE;
+    start();
+    pass(1000);
+    assert_did(BOTH(80, passing));
+    f.ipv6_ports[80] = PORT_CLOSED;
+    pass(1000);
+    assert_did(PASSING(80));
+}
+
+static void test_a_healthy_container_that_listens_late_loses_its_refusing_address(void **state)
+{
+    DESCRIBE(.networks = DUAL_STACK, .health = "healthy");
+    start();
+    assert_did(BOTH(80, passing));
+    f.ports[80] = PORT_OPEN;
+    pass(50);
+    assert_did(PASSING(80));
+}
+
+static void test_a_better_port_has_its_own_addresses(void **state)
+{
+    DESCRIBE(.networks = DUAL_STACK, .ports = THREE_PORTS);
+    f.ports[443] = f.ipv6_ports[443] = PORT_OPEN;
+    start();
+    pass(100);
+    assert_did(BOTH(443, passing));
+    f.ports[80] = PORT_OPEN;
+    pass(100);
+    assert_did(PASSING(80));
+}
+
+static void test_no_address_is_omitted_without_a_tcp_port_or_against_a_label(void **state)
+{
+    DESCRIBE(.networks = DUAL_STACK, .ports = "'53/udp':null");
+    start();
+    assert_did(BOTH(53, passing));
+    assert_probed("");
+    start_over();
+    DESCRIBE(.networks = DUAL_STACK, .labels = WEB ",'rollcall.address':'172.17.0.2,fd00::2'");
+    f.ports[80] = PORT_OPEN;
+    start();
+    assert_did(BOTH(80, passing));
 }
 
 static void test_each_run_chooses_its_port_again(void **state)
@@ -849,6 +934,12 @@ int main(void)
         TEST(test_the_first_open_port_serves_until_a_better_one_opens),
         TEST(test_a_healthy_container_with_several_ports_waits_for_the_choice),
         TEST(test_a_container_without_a_port_is_served_at_once),
+        TEST(test_a_refusing_address_is_omitted_until_it_accepts),
+        TEST(test_an_omitted_address_finally_costs_one_probe_per_minute),
+        TEST(test_an_address_that_times_out_is_served_until_it_refuses),
+        TEST(test_a_healthy_container_that_listens_late_loses_its_refusing_address),
+        TEST(test_a_better_port_has_its_own_addresses),
+        TEST(test_no_address_is_omitted_without_a_tcp_port_or_against_a_label),
         TEST(test_each_run_chooses_its_port_again),
         TEST(test_without_the_engine_only_the_main_port_counts),
         TEST(test_an_unreachable_port_is_reported_unless_there_is_a_healthcheck),
