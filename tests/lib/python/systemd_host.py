@@ -56,14 +56,15 @@ def find_cgroups():
 
 
 class SystemdHost:
-    """A context manager. `network` is the host's own hosts.Namespace, and `directory` a place for its mounts."""
+    """A context manager. `network` is the host's own hosts.Namespace, and `directory` a place for its mounts.
+    `cgroups` is a mount of the cgroup2 file system, if the usual one is hidden."""
 
-    def __init__(self, network, directory):
-        self.network, self.directory = network, directory
+    def __init__(self, network, directory, cgroups=None):
+        self.network, self.directory, self.cgroups = network, directory, cgroups
         self.etc = re.search("^etc=(.*)", (BUILD / "rollcall-resolver").read_text(), re.MULTILINE)[1]
 
     def __enter__(self):
-        self.cgroup = Path(tempfile.mkdtemp(prefix="rollcall-test.", dir=find_cgroups()))
+        self.cgroup = Path(tempfile.mkdtemp(prefix="rollcall-test.", dir=self.cgroups or find_cgroups()))
         self.cgroup.chmod(0o755)
         isolate = ["sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$@"', self.cgroup, "setpriv", "--pdeathsig=KILL",
                    "unshare", "--mount-proc", "--pid", "--fork", "--kill-child", "--uts", "--ipc", "--cgroup"]
