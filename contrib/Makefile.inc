@@ -76,7 +76,7 @@ release: dist
 # systemd also searches /usr/local/lib. Packages override this with systemdunitdir=/lib/systemd/system.
 systemdunitdir = $(prefix)/lib/systemd/system
 client_units = contrib/systemd/rollcall-virtual.service
-agent_units = contrib/systemd/rollcall-agent.service
+agent_units = contrib/systemd/rollcall-agent.service contrib/systemd/rollcall-kubernetes@.service
 server_units = \
 	contrib/systemd/rollcall-containers.socket \
 	contrib/systemd/rollcall-relay.service \
@@ -92,6 +92,7 @@ $(all_units): $(all_units:=.in) Makefile
 nodist_systemdunit_DATA = $(client_units)
 if WITH_AGENT
 nodist_systemdunit_DATA += $(agent_units)
+dist_pkglibexec_SCRIPTS = contrib/rollcall-kubernetes
 endif
 
 if WITH_SERVER

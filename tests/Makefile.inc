@@ -46,7 +46,7 @@ endif
 PEERS = $(abs_builddir)/peers
 EXTRA_DIST += tests/lib/peers tests/system/interop
 .PHONY: check-interop
-check-interop: rollcalld rollcall
+check-interop: all
 	$(srcdir)/tests/system/interop "$(PEERS)"
 
 # Tests that mix this tree with releases 1.0.0 and 1.1.0, which are built in OLD_RELEASE unless they are there.
