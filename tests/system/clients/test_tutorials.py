@@ -65,10 +65,15 @@ def test_terminal_refuses_to_stop_the_host(terminal, command):
 
 
 def test_readme(terminal, guide):
-    guide.take("agent or client")  # a diagram
+    add_network(terminal)
     terminal.start_server()
+    terminal.run("touch healthz")
+    for address in "10.0.0.5", "10.0.0.6":
+        terminal.start(f"python3 -m http.server --bind {address} 8080")
     guide.go_to("getent")
     terminal.write("/etc/resolv.conf", "nameserver 127.0.0.1")  # in place of `rollcall resolver enable`
+    guide.take("ssh 10.0.0.6")
+    terminal.stop()
     guide.finish()
 
 
