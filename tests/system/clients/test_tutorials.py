@@ -139,15 +139,29 @@ def test_databases(terminal, guide):
     add_network(terminal)
     terminal.start_server()
     terminal.start(r"while :; do echo +PONG role:master | nc -l 10.0.0.31 6379; done")
-    terminal.run("rollcall register scheduler 10.0.0.41 80 --id s1 --check 'ttl 10s tag=leader'")
+    terminal.start("nc -lk 10.0.0.41 9000")
     guide.finish()
+    serves(terminal, "active.scheduler", "10.0.0.41")
     serves(terminal, "primary.cache", "10.0.0.31")
-    serves(terminal, "leader.scheduler", "10.0.0.41")
 
 
 @pytest.mark.extended
 def test_health_checks(terminal, guide):
+    terminal.write("/etc/rollcall/rollcalld.conf", "[registry]\nservices_address = 10.0.0.23")
     terminal.start_server()
+    # Like the real program, this stand-in exits with 1 while the database starts, which must not count as a warning.
+    terminal.write("/usr/local/bin/pg_isready", '#!/bin/sh\necho "$*"\n[ "$2" != 10.0.0.24 ]')
+    terminal.write("/usr/local/bin/check-postgres", guide.take("#!/bin/sh"))
+    terminal.write("/etc/rollcall/conf.d/scripts.conf", guide.take("[script"))
+    guide.take("sudo systemctl restart")
+    terminal.stop_server()
+    terminal.start_server()
+    terminal.write("/etc/rollcall/services.d/billing.json", guide.take("{"))
+    terminal.run("rollcall register orders 10.0.0.24 5432 --ttl 0 --check script:postgres")
+    terminal.wait("rollcall ls orders", "... -h 10.0.0.24 -p 5432 ...")
+    serves(terminal, "orders", "10.0.0.22")
+    terminal.start("rollcall agent")
+    serves(terminal, "billing", "10.0.0.23")
     guide.run("rollcall report")
     serves(terminal, "worker", "10.0.0.7")
     guide.finish()
