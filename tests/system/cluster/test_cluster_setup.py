@@ -228,6 +228,22 @@ def test_remove_revokes_before_it_deregisters(boot):
     assert a.run("rollcall ls --json; rollcall alerts --json").stdout.split() == ["[]", "[]"]
 
 
+def test_leaked_invitation_is_revoked(boot):
+    a, app, thief = boot("a", "app", "thief")
+    create_servers(a)
+    invite = "invite --host web --write web"
+    for host in app, thief:
+        host.join(a, invite)
+    app.path("/etc/rollcall/services.d/web.json").write_text(json.dumps({"service": {"name": "web", "port": 80}}))
+    thief.run("rollcall register web 10.0.0.66 80 --ttl 0")
+    wait_until(lambda: len(a.resolve(a, "web")) == 2)
+
+    a.run("rollcall cluster remove web --purge --yes")
+    app.join(a, invite)
+    wait_until(lambda: a.resolve(a, "web") == [app.address])
+    assert "NOAUTH invalid" in thief.refusal("rollcall register web 10.0.0.66 80 --ttl 0")
+
+
 def test_restore_and_leave_keep_the_only_copies(boot):
     a, b = boot("a", "b")
     create_servers(a)
