@@ -3,13 +3,16 @@
 `make check-cluster` covers the programs that manage resolv.conf."""
 
 import contextlib
+import re
 import shutil
+from pathlib import Path
 
 import pytest
 
 import hosts
 import tools
 from local_resolver import build_musl_client
+from source_tree import source_path
 from systemd_host import SystemdHost
 from upstream import ADDRESS, Upstream, failed, found
 from waiting import wait_until
@@ -48,6 +51,13 @@ echo 1 >/proc/sys/net/ipv4/ip_forward
 MASQUERADE = """add table ip nat
 add chain ip nat postrouting { type nat hook postrouting priority 100; }
 add rule ip nat postrouting ip saddr 172.17.0.0/16 oifname != docker0 masquerade
+"""
+NGINX_CONF = "events {} http { access_log off; upstream db { server db.service.local; } }"
+# Like Debian's unit, this one tests the configuration first, and has no Restart=.
+NGINX_UNIT = """[Service]
+Type=forking
+ExecStartPre=/usr/local/bin/nginx -e stderr -c /etc/nginx.conf -t
+ExecStart=/usr/local/bin/nginx -e stderr -c /etc/nginx.conf
 """
 
 
@@ -236,3 +246,21 @@ def test_dhclient_keeps_the_local_resolver_and_obeys_the_operators_hook(host):
     assert_resolves(host, WEB, WEB_ADDRESS)
     host.run(DISABLE)
     assert name_servers(host) == [OTHER_ROUTER]
+
+
+@pytest.mark.soak
+def test_nginx_starts_once_its_upstream_resolves(host):
+    """Follows "Start nginx at boot" in docs/applications.md."""
+    guide = Path(source_path("docs/applications.md")).read_text(encoding="utf-8")
+    drop_in, lines = re.search(r"# (/etc/systemd/\S+)\n((?: {4}.*\n)+)", guide).groups()
+    shutil.copy(tools.Tool("nginx").program, host.path("/usr/local/bin"))
+    host.run(f"mkdir -p /var/lib/nginx {Path(drop_in).parent}")
+    host.path(drop_in).write_text(lines)
+    host.path("/etc/systemd/system/nginx.service").write_text(NGINX_UNIT)
+    host.path("/etc/nginx.conf").write_text(NGINX_CONF)
+    host.run(f"{ENABLE} && systemctl daemon-reload")
+
+    host.refusal("systemctl start nginx")
+    host.run("grep 'host not found in upstream' /run/services.log")
+    host.run(f"rollcall -s {SERVER}:5380 register db {WEB_ADDRESS} 80 --ttl 0")
+    wait_until(lambda: host.attempt("systemctl is-active nginx").returncode == 0)

@@ -12,6 +12,7 @@ import pytest
 
 import hosts
 from client_environment import SERVICE, example
+from guide import steps
 from lan import Lan
 from tools import Tool
 from waiting import wait_until
@@ -148,6 +149,43 @@ def test_nginx_upstream_gets_every_instance(lan, count):
     start_nginx(lan.client, f"upstream web {{ server all.{SERVICE}; }} {NGINX_FRONTEND}")
     wait_until(lambda: get(lan))
     assert {get(lan) for _ in range(count)} == set(addresses(count))
+
+
+def start_nginx_of_guide(lan, first_word):
+    """Starts nginx with an example of the guide, before the service has an instance."""
+    (text,) = (text for text, _ in steps("docs/applications.md") if text.startswith(first_word))
+    start_nginx(lan.client, text + "server { listen 8081; return 200 ready; }")
+    wait_until(lambda: get(lan, 8081), what="nginx has started")
+    assert get(lan) is None
+
+
+@pytest.mark.parametrize("first_word", ["resolver", pytest.param("upstream", marks=pytest.mark.interop)])
+def test_nginx_starts_without_instances_and_follows_them(lan, first_word):
+    start_nginx_of_guide(lan, first_word)
+    for address in addresses(2):
+        lan.register({address: 1}, "web", "ID", "only")
+        wait_until(lambda a=address: {get(lan) for _ in range(4)} == {a})
+    with lan.client:
+        lan.server.call("DEREGISTER", "web", "only")
+    wait_until(lambda: get(lan) is None)
+
+
+@pytest.mark.interop
+def test_nginx_with_resolve_follows_a_growing_service(lan):
+    start_nginx_of_guide(lan, "upstream")
+    register(lan, 1)
+    assert_follows_growth(lan, lambda: get(lan))
+
+
+@pytest.mark.interop
+def test_nginx_with_resolve_follows_weights_and_priorities(lan):
+    start_nginx_of_guide(lan, "upstream")
+    lan.register({"10.0.0.99": 100}, "web", "PRIORITY", 1)
+    wait_until(lambda: get(lan) == "10.0.0.99")
+    lan.register(CANARY, "web")
+    for address in CANARY:
+        wait_until(lambda a=address: get(lan) == a)
+    assert_canary_shares(lan, ["/"] * 400)
 
 
 def start_exported(lan, proxy):

@@ -12,6 +12,22 @@ from guide import Guide, Terminal
 from tools import Tool
 
 MY_SERVER = "#!/bin/sh\nexec nc -lk 10.0.0.5 8080"
+# Looks web up before it is registered, and again after each change has outlasted a cache of one second.
+JAVA_APP = """public class App {
+    public static void main(String[] args) throws Exception {
+        for (String address : new String[] {"10.0.0.5", "10.0.0.6", null}) {
+            try {
+                System.out.println(java.net.InetAddress.getByName("web.service.local").getHostAddress());
+            } catch (java.net.UnknownHostException e) {
+                System.out.println("unknown");
+            }
+            if (address != null) {
+                Runtime.getRuntime().exec(("rollcall register web " + address + " 80 --id a").split(" ")).waitFor();
+                Thread.sleep(2000);
+            }
+        }
+    }
+}"""
 
 
 @pytest.fixture
@@ -134,14 +150,28 @@ def test_application_hosts(terminal, guide):
     guide.finish()
 
 
+@pytest.mark.soak
+def test_applications(terminal, guide):
+    Tool("javac")
+    terminal.start_server()
+    terminal.write("/etc/resolv.conf", "nameserver 127.0.0.1")
+    terminal.write("App.java", JAVA_APP)
+    terminal.run("javac App.java && jar cfe app.jar App App.class")
+    terminal.write("/etc/java-dns.security", guide.take("networkaddress"))
+    terminal.run(guide.take("java"), "unknown 10.0.0.5 10.0.0.6")
+    guide.finish()
+
+
 @pytest.mark.extended
 def test_configuring_hosts(terminal, guide):
     terminal.start_server()
+    terminal.run("rollcall register web 10.0.0.5 80 --ttl 0")
+    terminal.write("shared.conf", guide.take("[dns]"))
+    terminal.run("rollcall config apply shared.conf")
     guide.go_to("[forward]")
     resolv_conf = guide.take("nameserver")
     terminal.run("rollcall doctor --snippet resolv --dns 10.0.0.53 | grep -v '^#'", resolv_conf)
     terminal.write("/etc/resolv.conf", "nameserver 127.0.0.1\n" + guide.take("search"))
-    terminal.run("rollcall register web 10.0.0.5 80 --ttl 0")
     terminal.wait("getent hosts web", "10.0.0.5 web.service.local")
     guide.finish()
 
@@ -244,6 +274,17 @@ def test_migrating_from_consul(terminal, guide):
 @pytest.mark.soak
 def test_monitoring(terminal, guide):
     terminal.start_server()
+    request = "curl -sS -H 'Host: rollcall.example.com' 127.0.0.1:8500/v1/catalog/services"
+    terminal.run(request, "... rejected to prevent DNS rebinding ...")
+    guide.run("rollcall status")
+    create_token = guide.take("sudo rollcall token create")
+    terminal.write("/etc/rollcall/rollcalld.conf", guide.take("[http]"))
+    terminal.run("systemctl reload rollcalld")
+    terminal.run(f"{request} --fail")
+    terminal.run("rollcall token create ops admin --yes >ops.token && export ROLLCALL_TOKEN_FILE=ops.token")
+    terminal.run(f"{create_token} >laptop.token")
+    terminal.run(f'! {request} --fail && {request} --fail -H "X-Consul-Token: $(cat laptop.token)"')
+
     terminal.run("rollcall register web 10.0.0.1 80 --id a --ttl 0")
     terminal.run("rollcall register web 10.0.0.2 80 --id b --ttl 0 --check 'ttl 1h'")
     terminal.run("rollcall report web b passing && rollcall report web b critical 'disk full'")
