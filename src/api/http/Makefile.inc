@@ -82,6 +82,7 @@ page_files = \
 	src/api/http/page/icon.svg \
 	src/api/http/page/main.js \
 	src/api/http/page/net.js \
+	src/api/http/page/overview.js \
 	src/api/http/page/changes.js \
 	src/api/http/page/hosts.js \
 	src/api/http/page/status.js \

@@ -29,7 +29,7 @@ const list = h("ul", {class: "instances"})
 const expired = h("ul", {class: "expired"})
 const more = h("p", {class: "more"})
 section.append(h("a", {class: "back", href: "#/"}, "All services"), h("div", {class: "title"}, title, summary, search, silence_button),
-               names, warnings, spillover, list, expired, more)
+               $("alerts"), names, warnings, spillover, list, expired, more)
 
 // ── actions ──
 
@@ -189,6 +189,7 @@ function draw() {
   })
   for (const [id, row] of rows) if (!next.has(id)) row.element.remove()
   rows = next
+  section.classList.remove("loading")
   section.dataset.state = health(service)
   setText(title, service.name)
   const counts = `${number(service.served)} of ${plural(service.registered, "instance")} served`
@@ -234,6 +235,7 @@ export function open(requested) {
   search.value = ""
   if (requested) {
     setText(title, requested)
+    section.classList.add("loading") // hides what remains of the previous service
     refresh()
   }
 }

@@ -1,62 +1,41 @@
 // Entry point of the page. Loads all services once, then applies changes from the event stream.
 
-import {$, fold, h, number, plural, service_link, setText} from "./dom.js"
+import {$, fold, number, plural, setText} from "./dom.js"
 import {follow, request} from "./net.js"
-import {health, select, redraw, show} from "./services.js"
+import {select, redraw, show} from "./services.js"
 import * as changes from "./changes.js"
 import * as hosts from "./hosts.js"
+import * as overview from "./overview.js"
 import * as status from "./status.js"
 import * as instances from "./instances.js"
 import * as query from "./query.js"
 
-const UNHEALTHY_MAX = 40
 const RETRY_MS = 1000
 const HIDDEN_POLL_MS = 10000
 const FORBIDDEN_RETRY_MS = 60000 // retry delay after HTTP 403, to avoid prompting for a token every second
 
 const services = new Map()
+let is_loaded = false
 let selected = null
 
-// ── overview ──
+// ── rendering ──
 
-// Uses the words of `rollcall ls`: "down" without instances, and otherwise the number in each state but "passing".
-function issues(s) {
-  if (s.registered === 0) return "down"
-  const states = Object.entries(s.states).filter(([state]) => state !== "passing").map(([state, n]) => `${number(n)} ${state}`)
-  return [`${number(s.served)} of ${number(s.registered)} served`, ...states].join(", ")
-}
-
-function headline(unhealthy) {
-  const down = unhealthy.filter((s) => health(s) === "critical").length
-  const degraded = unhealthy.length - down
-  if (services.size === 0) return "No services are registered"
-  if (unhealthy.length === 0) return "All services are healthy"
-  return [down > 0 && `${plural(down, "service")} down`, degraded > 0 && `${plural(degraded, "service")} degraded`].filter(Boolean).join(", ")
-}
-
-function draw_totals() {
+function draw_summary() {
+  if (!is_loaded) return
   let registered = 0
   let served = 0
-  const unhealthy = []
   for (const s of services.values()) {
     registered += s.registered
     served += s.served
-    if (health(s) !== "passing") unhealthy.push(s)
   }
   setText($("totals"), `${plural(services.size, "service")}, ${number(served)} of ${plural(registered, "instance")} served`)
-  unhealthy.sort((a, b) => a.served / (a.registered || 1) - b.served / (b.registered || 1))
-  $("overview").replaceChildren(
-    h("h2", {}, headline(unhealthy)),
-    services.size === 0
-      ? h("p", {}, "Register an instance: ", h("code", {}, "rollcall register web 10.0.0.5 8080"))
-      : h("ul", {class: "unhealthy"}, ...unhealthy.slice(0, UNHEALTHY_MAX).map((s) =>
-          h("li", {"data-state": health(s)}, service_link(s.name), h("span", {}, issues(s))))))
-  document.title = unhealthy.length > 0 ? `(${unhealthy.length}) rollcall` : "rollcall"
+  overview.draw(services)
 }
 
 // Changes that arrive in quick succession are rendered together.
 let drawing = false
 let list_changed = false // services were added or removed
+let has_new_changes = false
 function draw_soon(changed) {
   list_changed ||= changed
   if (drawing) return
@@ -66,8 +45,9 @@ function draw_soon(changed) {
     if (list_changed || $("unhealthy-only").checked) show(services)
     else redraw()
     list_changed = false
-    draw_totals()
-    changes.draw()
+    draw_summary()
+    if (has_new_changes) changes.draw()
+    has_new_changes = false
   }, 50)
 }
 
@@ -91,7 +71,9 @@ function on_change(c, is_new) {
   newest = c.revision
   if (is_new && !changes.is_override(c)) update_counts(c)
   changes.add(c, is_new)
+  has_new_changes = true
   draw_soon(false)
+  if (is_new) status.poll_soon()
   if (is_new && ["critical", "lost"].includes(c.new)) setText($("announce"), `${c.id} of ${c.service} is ${c.new}`)
   if (is_new && is_selected(c)) instances.refresh()
 }
@@ -108,8 +90,9 @@ async function load() {
   const found = await response.json()
   services.clear()
   for (const s of found) services.set(fold(s.name), s)
+  is_loaded = true
   show(services)
-  draw_totals()
+  draw_summary()
   if (selected) instances.refresh()
   return Number(response.headers.get("X-Rollcall-Revision"))
 }
@@ -166,7 +149,19 @@ function service_in_url() {
   }
 }
 
+// A phone scrolls the window, and a wider screen only the main pane.
+const save_view = () => ({window_y: scrollY, main_y: document.querySelector("main").scrollTop, has_changes: $("recent").open})
+
+function restore_view({window_y = 0, main_y = 0, has_changes = false}) {
+  $("recent").open = has_changes
+  document.querySelector("main").scrollTop = main_y
+  scrollTo(0, window_y)
+}
+
+let overview_view = {} // as the user left it
+
 function route() {
+  if (!$("overview").hidden) overview_view = save_view()
   const is_hosts = location.hash === "#hosts"
   selected = is_hosts ? null : service_in_url()
   document.body.classList.toggle("has-service", Boolean(selected))
@@ -178,6 +173,8 @@ function route() {
   select(selected)
   instances.open(selected)
   query.prefill(selected)
+  draw_summary()
+  restore_view($("overview").hidden ? {has_changes: true} : overview_view)
 }
 
 // An action can move the rows, so the second click of a double click could reach the button of another one.
@@ -185,6 +182,8 @@ document.addEventListener("click", (event) => {
   if (event.detail > 1 && event.target.closest("li button")) event.stopPropagation()
 }, {capture: true})
 
+history.scrollRestoration = "manual" // the browser would scroll before the view has changed
+status.on_refresh(() => draw_soon(false))
 addEventListener("hashchange", route)
 route()
 run()

@@ -2,6 +2,7 @@
 
 import {$, fold, h, number, plural, setText} from "./dom.js"
 import {find_instances} from "./net.js"
+import {alerts_of} from "./status.js"
 
 const ROW = 34 // pixels, as in style.css
 const SEARCH_DELAY_MS = 200
@@ -14,16 +15,22 @@ let matches = new Set() // services with an instance whose ID, address, tag or s
 let selected = null
 const rows = new Map()
 
-// Returns the overall health of a service, which determines its status indicator.
+const count = (s, ...states) => states.reduce((n, state) => n + (s.states[state] ?? 0), 0)
+
+// Critical instances may be served too.
+export const is_down = (s) => s.served === 0 || count(s, "passing", "warning") === 0
+
+// Returns the overall health of a service, which is a key of `labels`.
 export function health(s) {
-  const healthy = (s.states.passing ?? 0) + (s.states.warning ?? 0) // critical instances may be served too
-  if (s.served === 0 || healthy === 0) return "critical"
-  if (Math.min(s.served, healthy) < s.registered) return "partial"
-  return s.states.warning ? "warning" : "passing"
+  const [worst_alert] = alerts_of(s.name)
+  const planned = count(s, "draining", "maintenance", "starting")
+  if (is_down(s) || worst_alert?.severity === "critical") return "critical"
+  if (worst_alert || Math.min(s.served, count(s, "passing")) + planned < s.registered) return "warning"
+  return planned > 0 ? "planned" : "passing"
 }
 
-const labels = {critical: "down: no healthy instance", partial: "degraded: some instances failing or not served",
-  warning: "degraded: some instances have warnings", passing: "all instances healthy"}
+const labels = {critical: "critical: no healthy instance, or a critical alert", warning: "warning: some instances have a problem",
+  planned: "some instances are drained or starting", passing: "all instances healthy"}
 
 function fill(row, s, i) {
   const state = health(s)
@@ -77,7 +84,7 @@ export function redraw() {
 function filter() {
   const text = fold($("find").value.trim())
   const only = $("unhealthy-only").checked
-  shown = all.filter((s) => (!text || s.key.includes(text) || matches.has(s.name)) && (!only || !["passing"].includes(health(s))))
+  shown = all.filter((s) => (!text || s.key.includes(text) || matches.has(s.name)) && (!only || ["critical", "warning"].includes(health(s))))
   space.style.height = `${shown.length * ROW}px`
   setText($("found"), shown.length === all.length ? "" : `${plural(shown.length, "service")} of ${number(all.length)}`)
   box.classList.toggle("empty", shown.length === 0)

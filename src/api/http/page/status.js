@@ -5,9 +5,13 @@ import {$, duration, fold, h, plural, setText, show_dialog} from "./dom.js"
 import {act, get} from "./net.js"
 
 const POLL_MS = 3000
+const POLL_SOON_MS = 500
+const ALERTS_LISTED = 100 // the limit of /v1/server
 
 let server = null
+let alerts = new Map()
 let selected = null
+let listener = null
 const rows = {alerts: new Map(), silences: new Map()} // by subject; a new row would lose the keyboard focus
 
 function covers(pattern, service) {
@@ -37,19 +41,30 @@ function silence_row({service, remaining_ms, note, saved}) {
   return row
 }
 
+// Returns the active alerts by folded service name, the critical ones first. The server's own have the name "".
+export const alerts_by_service = () => alerts
+export const alerts_of = (service) => alerts.get(fold(service)) ?? []
+export const has_unlisted_alerts = () => server.alerts.length >= ALERTS_LISTED
+
+export function alert_text({event, id, reason, age_ms}) {
+  return `${id ? `${id} ` : ""}${event.replace("_", " ")} for ${duration(age_ms)}${reason ? `: ${reason}` : ""}`
+}
+
 const alert_key = ({service, id, gone}) => `${service}/${id}/${gone}`
 
 function alert_row(alert) {
-  const {severity, event, service, id, reason, age_ms, gone} = alert
+  const {severity, service, id, gone} = alert
   const subject = [service, id].filter(Boolean).join(" ")
   const dismiss = async () => {
     const query = new URLSearchParams(id ? {id} : {})
     await act(`dismiss the alert of ${subject}`, service, "DELETE", `/v1/alerts/${encodeURIComponent(service)}?${query}`)
     poll()
   }
-  const row = rows.alerts.get(alert_key(alert)) ?? h("li", {}, h("span"),
+  const row = rows.alerts.get(alert_key(alert)) ?? h("li", {}, h("span", {class: "badge"}), h("p"),
     gone ? h("button", {type: "button", "aria-label": `Dismiss alert of ${subject}`, onclick: dismiss}, "Dismiss") : null)
-  setText(row.firstChild, `${severity}: ${subject} ${event.replace("_", " ")} for ${duration(age_ms)}${reason ? `: ${reason}` : ""}`)
+  row.dataset.state = severity
+  setText(row.children[0], severity)
+  setText(row.children[1], alert_text(alert))
   return row
 }
 
@@ -60,8 +75,9 @@ function draw_rows(list, next) {
 }
 
 function draw_alerts() {
-  const alerts = server.alerts.filter((a) => !selected || fold(a.service ?? "") === fold(selected))
-  draw_rows("alerts", new Map(alerts.map((a) => [alert_key(a), alert_row(a)])))
+  // The row of an instance already shows its failed check.
+  const shown = selected ? alerts_of(selected).filter((a) => a.event !== "critical" || a.gone) : []
+  draw_rows("alerts", new Map(shown.map((a) => [alert_key(a), alert_row(a)])))
   const silences = server.silences.filter((s) => !selected || covers(s.service, selected))
   draw_rows("silences", new Map(silences.map((s) => [s.service, silence_row(s)])))
 }
@@ -86,8 +102,16 @@ function draw() {
 
 export async function refresh() {
   server = await get("/v1/server")
+  alerts = new Map()
+  for (const a of server.alerts) alerts.set(fold(a.service ?? ""), [...alerts_of(a.service ?? ""), a])
   draw()
+  listener()
   return server
+}
+
+// Sets the function that is called after each refresh.
+export function on_refresh(callback) {
+  listener = callback
 }
 
 export function select(name) {
@@ -96,5 +120,17 @@ export function select(name) {
 }
 
 const poll = () => refresh().catch(() => {}) // The header already reports connection errors.
+
+let is_poll_pending = false
+
+// Call this after a change, which may have begun or ended an alert.
+export function poll_soon() {
+  if (is_poll_pending) return
+  is_poll_pending = true
+  setTimeout(() => {
+    is_poll_pending = false
+    poll()
+  }, POLL_SOON_MS)
+}
 
 setInterval(() => !document.hidden && $("link").dataset.state === "passing" && poll(), POLL_MS)

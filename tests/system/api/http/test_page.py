@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 import browser
+from certificates import Authority
 from fake_engine import FakeEngine
 from http_client import http_request
 from waiting import TIMEOUT_S, sometimes
@@ -50,8 +51,19 @@ def states(b):
                  "e.dataset.state]))")
 
 
+def problems(b):
+    """Returns the rows of the overview, each as one line, with N for the ages."""
+    return [re.sub(r"(at least )?\b\d+ ?m?s\b", "N", " ".join(text.split())) for text in b.texts("#problems li")]
+
+
+def open_changes(b):
+    if not b.run("return document.querySelector('#recent').open"):
+        b.click("#recent summary")
+
+
 def changes(b):
-    """Returns the rows of the list of changes, without their times."""
+    """Opens the list of changes, and returns its rows without their times."""
+    open_changes(b)
     return [" ".join(text.split()[1:]) for text in b.texts("#changes li")]
 
 
@@ -72,14 +84,126 @@ def test_down_services_are_not_called_degraded(page):
     page.call("DRAIN", "web", "a")
     page.call("REGISTER", "db", "10.0.0.5", 5432, "ID", "a", "CHECK", "ttl 1h")
     page.call("REPORT", "db", "a", "CRITICAL")
-    b.wait(lambda: sorted(b.texts("#overview li")) == ["db\n0 of 1 served, 1 critical", "mail\ndown",
-                                                       "web\n1 of 2 served, 1 draining"])
+    page.call("REGISTER", "web", "10.0.0.7", 80, "ID", "c", "CHECK", "ttl 1h")
+    page.call("REPORT", "web", "c", "WARNING")
+    b.wait(lambda: b.texts(".counts") == ["0 of 1 served, 1 critical", "down", "2 of 3 served, 1 warning, 1 draining"])
     assert b.texts("#overview h2") == ["2 services down, 1 service degraded"]
     for line in page.cli("ls").stdout.splitlines()[1:]:
         name, _, _, issues = line.split(maxsplit=3)
-        assert any(text.startswith(name) and text.endswith(issues) for text in b.texts("#overview li"))
+        assert any(row.split()[1] == name and issues in row for row in problems(b))
     b.click("#overview [href='#/mail']")
     b.wait(lambda: b.texts(".summary") == ["down"])
+
+
+def register_checked(s, service, *statuses):
+    """Registers an instance for each status, and reports that status after a pass."""
+    for n, status in enumerate(statuses, 1):
+        s.call("REGISTER", service, f"10.0.0.{n}", 80, "ID", f"{service}-{n}", "CHECK", "ttl 1h")
+        s.call("REPORT", service, f"{service}-{n}", "PASSING")
+        s.call("REPORT", service, f"{service}-{n}", status, f"<{status.lower()}>")
+
+
+def test_overview_shows_each_troubled_service_once_by_severity(page):
+    b = page.page
+    for service in ("ads", "auth", "fraud"):
+        register_checked(page, service, "PASSING", "PASSING")
+    page.call("DRAIN", "ads", "ads-1")
+    b.wait(lambda: problems(b) == ["planned ads 1 of 2 served, 1 draining ads-1 is excluded, draining for N"])
+    assert b.texts("#overview h2") == ["All services are healthy"] and b.run("return document.title") == "rollcall"
+
+    page.call("SILENCE", "blog", "1h")
+    page.call("DEREGISTER", "fraud", "fraud-2", "CRASHED")
+    register_checked(page, "blog", "PASSING", "CRITICAL")
+    register_checked(page, "cart", "PASSING", "PASSING", "CRITICAL")
+    page.call("DRAIN", "cart", "cart-1")
+    register_checked(page, "redis", "WARNING")
+    register_checked(page, "shop", "CRITICAL", "CRITICAL")
+    b.wait(lambda: problems(b) == [
+        "critical shop 0 of 2 served, 2 critical shop-1 is excluded, critical for N: ttl 1h: <critical>",
+        "warning cart 1 of 3 served, 1 critical, 1 draining cart-3 is excluded, critical for N: ttl 1h: <critical>",
+        "warning fraud 1 of 1 served fraud-2 is excluded, crashed N ago: its process ended unexpectedly",
+        "warning redis 1 of 1 served, 1 warning redis-1 is served, warning for N: ttl 1h: <warning>",
+        "warning blog 1 of 2 served, 1 critical (alerts silenced) blog-2 is excluded, critical for N: ttl 1h: "
+        "<critical>",
+        "planned ads 1 of 2 served, 1 draining ads-1 is excluded, draining for N"])
+    assert b.texts("#overview h2") == ["1 service down, 4 services degraded"]
+    assert [line for line in b.texts("main")[0].splitlines() if "shop" in line and "shop-1 is" not in line] == \
+        ["shop 0 of 2 served, 2 critical"]
+
+    b.run("document.querySelector(`#problems [href='#/cart']`).focus()")
+    page.call("REPORT", "shop", "shop-1", "PASSING")
+    page.call("REPORT", "shop", "shop-2", "PASSING")
+    b.wait(lambda: "shop" not in str(problems(b)))
+    b.type(":focus", "\n")
+    b.wait(lambda: b.texts("#service h2") == ["cart"])
+
+
+def test_overview_shows_alerts_that_no_instance_explains(server, chromium, tmp_path):
+    ca = Authority(tmp_path, "ca")
+    pem, key = ca.issue(tmp_path / "node", days=20)
+    s = server(options={"http.tls_listen": "127.0.0.1:0", "http.tls_cert": pem, "http.tls_key": key})
+    b = chromium
+    b.open(f"http://{s.http}/")
+    b.wait(lambda: b.texts("#overview h2") == ["No services are registered, 1 server alert"])
+    s.call("REGISTER", "db", "10.0.0.5", 5432, "ID", "a", "CHECK", "ttl 1h tag=primary")
+    s.call("REPORT", "db", "a", "PASSING")
+    s.call("REPORT", "db", "a", "CRITICAL")
+    b.wait(lambda: len(problems(b)) == 2)
+    shortage, certificate = problems(b)
+    assert shortage.startswith("critical db 1 of 1 served") and "primary" in shortage
+    assert certificate.startswith("warning Server HTTPS certificate")
+
+
+def test_overview_of_a_large_outage_is_short_and_has_reasons(page):
+    b = page.page
+    pipe = page.redis().pipeline(transaction=False)
+    for i in range(3000):
+        pipe.execute_command("REGISTER", f"service-{i:04}", "10.0.0.5", 80, "ID", "a", "CHECK", "ttl 1h")
+        for status in ("PASSING", "CRITICAL"):
+            pipe.execute_command("REPORT", f"service-{i:04}", "a", status, "refused")
+    pipe.execute()
+    b.wait(lambda: b.texts("#overview h2") == ["3,000 services down"])
+    b.wait(lambda: [row.endswith("refused") for row in problems(b)] == [True] * 40)
+    b.wait(lambda: "2,960 more services" in b.texts("#overview")[0] and "rollcall alerts" in b.texts("#overview")[0])
+
+
+def test_overview_shows_only_what_the_token_may_read(guarded):
+    b = guarded.page
+    for service in ("shop", "vault"):
+        register_checked(guarded, service, "CRITICAL")
+    b.run("sessionStorage.token = 'shop-secret'")
+    b.open("about:blank")
+    b.open(f"http://{guarded.http}/")
+    b.wait(lambda: problems(b) ==
+           ["critical shop 0 of 1 served, 1 critical shop-1 is excluded, critical for N: ttl 1h: <critical>"])
+    assert "vault" not in b.run("return document.body.textContent") and b.texts("#dialog-title") == []
+
+
+@pytest.mark.parametrize("link", ["#overview [href='#/web-29']", "#services [data-name=web-29]"])
+def test_tap_opens_a_service_at_its_top_and_back_returns(page, link):
+    b = page.page
+
+    def top(selector):
+        return b.run("return document.querySelector(arguments[0])?.getBoundingClientRect().top", selector)
+
+    for i in range(30):
+        register_checked(page, f"web-{i:02}", *["WARNING"] * (30 if i == 29 else 1))
+    b.resize(390, 800, is_phone=True)
+    try:
+        b.wait(lambda: b.texts("#totals") == ["30 services, 59 of 59 instances served"])
+        b.wait(lambda: all(b.texts(".reason")))
+        b.run("document.querySelector('#services').scrollTop = 1000")
+        b.wait(lambda: top(link) is not None)
+        for go_back in (lambda: b.run("history.back()"), lambda: b.click(".back")):
+            b.run("document.querySelector(arguments[0]).scrollIntoView({block: 'center'})", link)
+            before = top(link)
+            b.click(link)
+            b.wait(lambda: len(states(b)) == 30 and b.texts("#service h2") == ["web-29"])
+            assert b.run("return scrollY") == 0 and top("#service h2") < 300
+            go_back()
+            b.wait(lambda: b.texts("#overview h2") and top(link) == pytest.approx(before, abs=2))
+    finally:
+        b.resize(1280, 800)
 
 
 def test_changes_merge_steps_and_put_failures_first(page):
@@ -284,12 +408,14 @@ def test_service_shows_its_shares_metadata_silences_and_changes(page):
     b.wait(lambda: "override set, weight 99, by anonymous" in b.texts("#changes span"))
 
 
-def test_page_opens_with_the_alerts_and_dismisses_them(page):
+def test_service_shows_its_alerts_and_dismisses_them(page):
     b = page.page
     page.call("REGISTER", "web", "10.0.0.5", 80, "ID", "a")
     page.call("DEREGISTER", "web", "a", "CRASHED")
-    b.wait(lambda: [text.split(" for ")[0] for text in b.texts("#alerts span")] ==
-           ["critical: web service down", "warning: web a crashed"])
+    b.wait(lambda: problems(b))
+    b.click("#problems a")
+    b.wait(lambda: [" ".join(text.split(" for ")[0].split()) for text in b.texts("#alerts li")] ==
+           ["critical service down", "warning a crashed"])
     b.click("[aria-label='Dismiss alert of web a']")
     b.wait(lambda: b.texts("#alerts li") == [])
     assert page.call("ALERTS") == []
@@ -298,6 +424,7 @@ def test_page_opens_with_the_alerts_and_dismisses_them(page):
 def test_host_drains_appear_among_the_changes(page):
     b = page.page
     page.cli("drain", "--host", "10.9.9.9", "--reason", "<disk>")
+    open_changes(b)
     b.wait(lambda: b.texts("#changes span")[:1] == ["host drained, <disk>, by anonymous"])
     assert b.texts("#changes code")[0] == "10.9.9.9"
 
@@ -384,7 +511,7 @@ def guarded(server, chromium, tmp_path):
     """A server with access control and the service web. Its page is open, and the reader's token has been entered."""
     tokens = tmp_path / "tokens"
     tokens.write_text("operators operator-secret write=*\nteam team-secret read=* write=web\n"
-                      "reader reader-secret read=*\n")
+                      "reader reader-secret read=*\nshop shop-secret read=shop\n")
     tokens.chmod(0o600)
     s = server(options={"access.tokens": tokens})
     s.call("AUTH", "operator-secret")
@@ -526,13 +653,14 @@ def test_axe_finds_nothing_serious(page, axe, is_dark, width):
         page.call("REGISTER", "web", f"10.0.0.{i}", 80, "ID", f"web-{i}", "TAG", "blue", "CHECK", "ttl 1h")
         page.call("REPORT", "web", f"web-{i}", status, "what it said")
     page.call("REGISTER", "db", "10.0.0.9", 80, "ID", "a-qblyb9kf", "SOURCE", "container db on app1")
+    register_checked(page, "mail", "CRITICAL")
     page.call("SILENCE", "web", "1h")
     b.set_theme(is_dark)
     b.resize(width, 800)
     try:
         for place in ("#hosts", "#/", "#/web"):
             b.open(f"http://{page.http}/{place}")
-            b.wait(lambda: b.texts("#changes li") and (place != "#/web" or len(states(b)) == 3))
+            b.wait(lambda: changes(b) and (place != "#/web" or len(states(b)) == 3))
             b.type("#name", "" if place == "#/web" else "web.service.local")
             b.click("#query button")
             b.wait(lambda: b.texts(".rcode"))
@@ -546,29 +674,21 @@ def test_axe_finds_nothing_serious(page, axe, is_dark, width):
 
 
 def test_readme_screenshot(page, tmp_path):
-    """Set ROLLCALL_PICTURE=docs/page.png to update the screenshot in the README."""
+    """Set ROLLCALL_PICTURE=docs/page.png to update the screenshot in the README, and shrink it with pngquant."""
     b = page.page
-    others = "auth billing catalogue checkout geo-ip inventory ledger mailer orders pricing search-api sessions".split()
+    others = "auth billing catalogue checkout inventory mailer orders search-api".split()
     for net, name in enumerate([*others, "user_service"]):
         for i in range(1, 5 if name == "user_service" else 4):
             one = f"{name.replace('_', '-')}-{i}"
-            page.call("REGISTER", name, f"10.0.{net}.{i}", 8080, "ID", one, "TTL", f"{i * 25}s", "TAG", f"v{i % 2 + 1}",
-                      "CHECK", "ttl 1h", "WEIGHT", 10 if i == 1 else 45, "META", "rack", f"r{i}",
-                      "SOURCE", f"container shop-{i} on app{i}")
+            page.call("REGISTER", name, f"10.0.{net}.{i}", 8080, "ID", one, "CHECK", "ttl 1h")
             page.call("REPORT", name, one, "PASSING", "200 OK, 2 ms")
-    page.call("REPORT", "user_service", "user-service-3", "CRITICAL", "connect to 10.0.12.3:8080: Connection refused")
-    page.call("REPORT", "user_service", "user-service-2", "WARNING", "pool is at 91 %")
+    page.call("REPORT", "user_service", "user-service-3", "CRITICAL", "connect to 10.0.8.3:8080: Connection refused")
     page.call("DRAIN", "mailer", "mailer-1")
-    page.call("REGISTER", "reports", "10.0.13.1", 8080, "TTL", "1s")
+    page.call("REGISTER", "reports", "10.0.13.1", 8080, "ID", "reports-1", "TTL", "1s")
     b.wait(lambda: "reports\ndown" in rows(b))
-    b.open(f"http://{page.http}/#/user_service")
-    b.wait(lambda: len(states(b)) == 4 and b.run("return document.querySelector('#name').value") ==
-           "user_service.service.local")
-    b.click(".names button:nth-child(2)")
-    b.wait(lambda: b.texts(".rcode b") == ["NOERROR"] and "Connection refused" in changes(b)[0])
-    b.run("document.activeElement.blur()")
+    b.wait(lambda: len(problems(b)) == 3 and all(b.texts(".reason")) and "Connection refused" in problems(b)[1])
     picture = os.environ.get("ROLLCALL_PICTURE", str(tmp_path / "page.png"))
-    b.resize(1280, 980)
+    b.resize(1200, 480)
     b.screenshot(picture)
     b.resize(1280, 800)
     assert os.path.getsize(picture) > 20_000
