@@ -79,7 +79,8 @@ def start_standalone_server(host, closed="no"):
 
 
 def author_of(server, service):
-    return [instance["author"] for instance in json.loads(server.attempt(f"rollcall ls --json {service}").stdout or "[]")]
+    listing = server.attempt(f"rollcall ls --json {service}").stdout
+    return [instance["author"] for instance in json.loads(listing or "[]")]
 
 
 def watch_name(host, service):
