@@ -68,6 +68,16 @@ load_servers_from_etcd() {
 
 # ── the local member ──
 
+# A server joins as a learner, which etcd 3.3 lacks.
+check_etcd_version() {
+    local version
+    version=$(etcd --version | sed -n 's/^etcd Version: //p')
+    if [[ $version =~ ^(2|3\.[0-3])\. ]]; then
+        fail "a server needs etcd 3.4 or later, but this host has $version; choose a newer system as the server," \
+            "and add this host with invite --host or --node"
+    fi
+}
+
 # Installing Debian's package starts an empty etcd on localhost, whose unit this script takes over.
 check_etcd_unused() {
     local problem="etcd on this host is in use for something else; choose another host, or use invite --node"

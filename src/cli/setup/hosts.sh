@@ -282,6 +282,7 @@ install_invitation() {
 }
 
 join_as_server() {
+    check_etcd_version
     check_etcd_unused
     need_quorum
     find_member "$address"

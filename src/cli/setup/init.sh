@@ -158,6 +158,7 @@ command_init() {
         choose_identity
     fi
     check_own_address "$address"
+    check_etcd_version
     check_etcd_unused
     check_settings
     check_resolver_options
