@@ -1,4 +1,4 @@
-# The hosts of cluster_guest. Each is an overlay on $work/root with its own namespaces, cgroup and systemd.
+# The hosts of cluster_guest. Each is an overlay on $image with its own namespaces, cgroup and systemd.
 # shellcheck shell=sh disable=SC2154 # tests/install/cluster exports $top, $work and $cgroup.
 
 hosts='10.0.0.1 a
@@ -7,6 +7,7 @@ hosts='10.0.0.1 a
 10.0.0.4 d
 10.0.0.5 app1
 10.0.0.6 app2'
+image=$work/root
 gateway=10.0.0.100
 second_upstream=10.0.0.101 # Each name server returns its own address for example.com.
 
@@ -28,7 +29,7 @@ create_network() {
 boot() {
     directory=$work/hosts/$1
     mkdir -p "$directory/upper" "$directory/work" "$directory/root"
-    mount -t overlay -o "lowerdir=$work/root,upperdir=$directory/upper,workdir=$directory/work,volatile" overlay \
+    mount -t overlay -o "lowerdir=$image,upperdir=$directory/upper,workdir=$directory/work,volatile" overlay \
         "$directory/root"
     echo "$1" >"$directory/root/etc/hostname"
     printf '127.0.0.1 localhost\n%s\n' "$hosts" >"$directory/root/etc/hosts"
@@ -80,7 +81,7 @@ on() {
     shift
     # Until it has changed its root, the host's first process sees the test machine's files.
     [ "$(cat "/proc/${init% }/comm")" = systemd ] &&
-        nsenter --target "${init% }" --all setsid --wait env -i PATH=/usr/sbin:/usr/bin HOME=/root "$@"
+        nsenter --target "${init% }" --all setsid --wait env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root "$@"
 }
 
 # as_operator HOST SCRIPT: runs a script as the user who has sudo and ssh access to all hosts.

@@ -38,6 +38,7 @@ boot_with() { # OWNER
     dhcpcd) packages='ifupdown dhcpcd-base' ;;
     dhclient) packages='ifupdown isc-dhcp-client' ;;
     resolvconf | openresolv) packages="ifupdown dhcpcd-base $1" ;;
+    systemd-resolved) packages=$(on d sh -c '[ -e /lib/systemd/systemd-resolved ] || echo systemd-resolved') ;;
     *) packages=$1 ;;
     esac
     succeeds on d sh -ec "echo >/etc/resolv.conf; DEBIAN_FRONTEND=noninteractive $apt install $packages"
@@ -45,7 +46,8 @@ boot_with() { # OWNER
     network-manager) succeeds on d nmcli connection add type ethernet ifname eth0 ipv6.method disabled ;;
     systemd-resolved)
         succeeds on d sh -ec 'printf "[Match]\nName=eth0\n[Network]\nDHCP=ipv4\n" >/etc/systemd/network/eth0.network
-            systemctl enable systemd-networkd'
+            systemctl enable systemd-networkd systemd-resolved
+            ln -sf ../run/systemd/resolve/stub-resolv.conf /etc/resolv.conf'
         ;;
     *) succeeds on d sh -c 'printf "auto eth0\niface eth0 inet dhcp\n" >/etc/network/interfaces' ;;
     esac
@@ -120,15 +122,17 @@ test_owner() {
     discard_d
 }
 
-part_owners() {
+test_owners() { # OWNER...
     for host in a b c; do
         on $host sh -c "printf '[forward corp.example.com]\nupstreams = $second_upstream\n' \
             >/etc/rollcall/conf.d/test.conf; systemctl reload rollcalld"
     done
-    for owner in ${OWNERS:-static dhcpcd dhclient resolvconf openresolv network-manager systemd-resolved}; do
+    for owner; do
         test_owner "$owner"
     done
 }
+
+part_owners() { test_owners ${OWNERS:-static dhcpcd dhclient resolvconf openresolv network-manager systemd-resolved}; }
 
 part_single() {
     heading "an unknown owner is refused"

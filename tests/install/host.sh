@@ -35,9 +35,15 @@ isolated() {
 bootstrap() {
     if [ -z "${ROOT_TAR:-}" ]; then
         packages_need debootstrap
-        succeeds isolated debootstrap --variant=minbase "${SUITE:-trixie}" "$work/base" ${MIRROR:+"$MIRROR"}
-        ROOT_TAR=$work/base.tar
-        tar -C "$work/base" -cf "$ROOT_TAR" .
+        suite=${SUITE:-trixie}
+        case $suite in
+        bullseye) option=--no-merged-usr ;; # as on a host that was upgraded from an earlier release
+        jammy) option=--components=main,universe ;;
+        *) option= ;;
+        esac
+        succeeds isolated debootstrap --variant=minbase ${option:+"$option"} "$suite" "$work/$suite" ${MIRROR:+"$MIRROR"}
+        ROOT_TAR=$work/$suite.tar
+        tar -C "$work/$suite" -cf "$ROOT_TAR" .
     fi
     mkdir "$1"
     tar -C "$1" --numeric-owner -xf "$ROOT_TAR"

@@ -8,9 +8,10 @@
 debs=${DEBS:-$work/debs}
 user=${BUILD_USER:-builder}
 
-if ! ls "$debs"/rollcall-server_*.deb >/dev/null 2>&1; then
-    heading "contrib/package as $user"
-    root=$work/build
+need_debs() {
+    ! ls "$debs"/rollcall-server_*.deb >/dev/null 2>&1 || return 0
+    heading "contrib/package on ${SUITE:-trixie} as $user"
+    root=$work/build-${SUITE:-trixie}
     bootstrap "$root"
     mkdir -p "$debs"
     copy_sources
@@ -22,4 +23,5 @@ if ! ls "$debs"/rollcall-server_*.deb >/dev/null 2>&1; then
     heading "lintian"
     in_root "$install lintian; lintian --fail-on error /tmp/debs/*.deb"
     grep '^W: rollcall' "$work/log" || :
-fi
+}
+need_debs
