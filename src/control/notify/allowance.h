@@ -18,7 +18,7 @@ struct allowance {
     enum allowance_kind kind;
     const struct instance *instance; /* for ALLOWANCE_INSTANCE */
     uint64_t began_us;
-    char *reason;    /* Owned. Why the instance is critical, or NULL. */
+    char *reason;    /* Owned. Why the instance is critical, or the latest failure of an outage, or NULL. */
     const char *tag; /* Follows `service`. "" unless the allowance is for a tag. */
     char service[];
 };

@@ -12,6 +12,7 @@
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "control/notify/rules.h"
+#include "control/notify/text.h"
 #include "control/notify/tracker.h"
 #include "model/spec/attribute.h"
 
@@ -274,10 +275,16 @@ static enum tag_state judge_tag(const struct service *s, const char *tag)
 static bool awaits_outage(struct alert_tracker *tracker, const struct occasion *o, const char *tag, bool is_failing)
 {
     bool is_overdue = o->overdue_outage != NULL && strcmp(o->overdue_outage, tag) == 0;
-    if (is_failing && !is_overdue)
-        return allowance_begin_name(&tracker->allowances, ALLOWANCE_OUTAGE, o->name, tag, o->wall_us) != NULL;
-    allowance_end(&tracker->allowances, allowance_of_name(&tracker->allowances, ALLOWANCE_OUTAGE, o->name, tag));
-    return false;
+    if (!is_failing || is_overdue) {
+        allowance_end(&tracker->allowances, allowance_of_name(&tracker->allowances, ALLOWANCE_OUTAGE, o->name, tag));
+        return false;
+    }
+    struct allowance *a = allowance_begin_name(&tracker->allowances, ALLOWANCE_OUTAGE, o->name, tag, o->wall_us);
+    if (a != NULL && o->failure != NULL) { /* A last resort has no alert that would remember it. */
+        free(a->reason);
+        a->reason = strdup(o->failure);
+    }
+    return a != NULL;
 }
 
 static void update_tag_alert(struct alert_tracker *tracker, const struct occasion *o, const char *tag)
@@ -397,6 +404,61 @@ static enum alert_kind reach_verdict(struct alert_tracker *tracker, const struct
     return facts.n_healthy > 0 ? ALERT_SERVICE_UP : ALERT_REMOVED;
 }
 
+static void describe_failure(struct instance_spec *spec, const char *reason, char out[REASON_MAX])
+{
+    const struct alert_event failure = {.kind = ALERT_CRITICAL, .subject = spec->id, .spec = spec, .reason = reason};
+    notify_describe(&failure, out, REASON_MAX);
+}
+
+/* Returns the latest event in one of a group's lists of alerts, or NULL. */
+static const struct alert_event *latest_in(const struct list *alerts)
+{
+    if (list_is_empty(alerts))
+        return NULL;
+    return &CONTAINER_OF(alerts->prev, struct alert, in_group)->newest->event;
+}
+
+/* Returns the latest failure or loss of an instance that counts against the service, or NULL. */
+static const struct alert_event *latest_failure(const struct alert_group *group)
+{
+    const struct alert_event *failure = latest_in(&group->failures);
+    const struct alert_event *loss = group->has_outlived_losses ? NULL : latest_in(&group->losses);
+    if (failure == NULL || (loss != NULL && loss->number > failure->number))
+        return loss;
+    return failure;
+}
+
+static const struct instance *first_critical(const struct service *s)
+{
+    if (s->by_state[STATE_CRITICAL] == 0)
+        return NULL;
+    LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
+        if (i->state == STATE_CRITICAL)
+            return i;
+    return NULL;
+}
+
+/* Returns why the service has gone down, which is normally the latest failure of an instance. The text has only what
+ * the alerts of the service's instances may have, so it is fit for the same readers. `group` may be NULL. */
+static const char *outage_reason(const struct alert_group *group, const struct occasion *o, char out[REASON_MAX])
+{
+    char output[CHECKS_REASON_MAX];
+    if (o->failure != NULL)
+        return o->failure;
+    const struct alert_event *failure = group != NULL ? latest_failure(group) : NULL;
+    const struct alert_event *shortage = group != NULL ? latest_in(&group->shortages) : NULL;
+    const struct instance *critical = first_critical(o->service);
+    if (failure != NULL)
+        notify_describe(failure, out, REASON_MAX);
+    else if (critical != NULL) /* It has no alert: it is a last resort, or in its start allowance. */
+        describe_failure(critical->spec, checks_reason(critical->checks, output), out);
+    else if (shortage != NULL)
+        notify_describe(shortage, out, REASON_MAX);
+    else
+        return "no instance has become healthy";
+    return out;
+}
+
 void judge_service(struct alert_tracker *tracker, const struct occasion *o)
 {
     struct alert_group *group = alerts_find_group(&tracker->alerts, o->name);
@@ -409,6 +471,7 @@ void judge_service(struct alert_tracker *tracker, const struct occasion *o)
     }
     judge_count(tracker, o);
 
+    char reason[REASON_MAX];
     struct alert *alert = alerts_find(&tracker->alerts, o->name, NULL);
     struct alert_update update = update_for(o, NULL, reach_verdict(tracker, o, alert));
     group = alerts_find_group(&tracker->alerts, o->name); /* The updates above may have replaced it. */
@@ -416,6 +479,8 @@ void judge_service(struct alert_tracker *tracker, const struct occasion *o)
         group->has_outlived_losses = true;
     if (update.event.kind == ALERT_SERVICE_DOWN)
         update.event.severity = SEVERITY_CRITICAL;
+    if (update.event.kind == ALERT_SERVICE_DOWN && !is_raised(alert)) /* Later failures do not raise it again. */
+        update.event.reason = outage_reason(group, o, reason);
     update.spec = o->spec;
     update.is_unregistered = o->service->n_registered == 0;
     update.is_automatic_removal = o->is_automatic_removal;
@@ -442,6 +507,13 @@ static void judge_change(struct alert_tracker *tracker, const struct occasion *o
         end_loss_if_replaced(tracker, o, lost);
 }
 
+/* Returns true if the change leaves a registered instance critical. */
+static bool is_critical_change(const struct effect *x)
+{
+    const struct instance *i = x->u.change.instance;
+    return i != NULL && !x->u.change.is_removed && i->state == STATE_CRITICAL;
+}
+
 void alert_tracker_change(struct alert_tracker *tracker, const struct effect *change, uint64_t wall_us)
 {
     bool has_expired_in_maintenance =
@@ -457,6 +529,11 @@ void alert_tracker_change(struct alert_tracker *tracker, const struct effect *ch
         .is_removed_by_check = change->u.change.kind == CHANGE_REMOVED,
     };
     CSTR_COPY(o.name, o.service->name);
+    char reason[CHECKS_REASON_MAX], failure[REASON_MAX];
+    if (is_critical_change(change) && o.service->n_healthy == 0) {
+        describe_failure(o.spec, effect_health_reason(change, reason), failure);
+        o.failure = failure;
+    }
     if (change->u.change.instance != NULL && spec_is_from_consul(o.spec)) {
         /* Consul's own monitoring covers it. It only counts towards the alerts that its service has anyway. */
         if (o.service->policy.min_instances == 0 && alerts_find_group(&tracker->alerts, o.name) == NULL)
@@ -478,7 +555,7 @@ void alert_tracker_change(struct alert_tracker *tracker, const struct effect *ch
 
 static void expire_allowance(struct alert_tracker *tracker, struct allowance *a, uint64_t wall_us)
 {
-    char reason[CHECKS_REASON_MAX], tag[TAG_MAX + 1];
+    char reason[REASON_MAX], tag[TAG_MAX + 1];
     const struct instance *i = a->instance;
     struct occasion o = occasion_now(tracker, a->service, wall_us);
     o.is_count_overdue = a->kind == ALLOWANCE_COUNT;
@@ -486,8 +563,10 @@ static void expire_allowance(struct alert_tracker *tracker, struct allowance *a,
     o.has_abandoned_start = o.is_verdict_overdue; /* Otherwise the service is down, and this has no effect. */
     CSTR_COPY(reason, cstr_or_empty(a->reason));
     CSTR_COPY(tag, a->tag);
-    if (a->kind == ALLOWANCE_OUTAGE)
+    if (a->kind == ALLOWANCE_OUTAGE) {
         o.overdue_outage = tag;
+        o.failure = a->reason != NULL ? reason : NULL;
+    }
     allowance_end(&tracker->allowances, a);
     if (tag[0] != '\0')
         update_tag_alert(tracker, &o, tag);

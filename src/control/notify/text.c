@@ -28,7 +28,7 @@ static const struct phrase {
     const char *many;     /* summary of several events: "web: 12 instances critical" */
     const char *sentence; /* wording in the message body, after "web: web-1 at 10.0.0.5:8080" */
 } phrases[] = {
-    {ALERT_SERVICE_DOWN, "down", "down", "is down: no instance is healthy"},
+    {ALERT_SERVICE_DOWN, "down", "down", "is down"},
     {ALERT_SHORTAGE, "missing", "shortages", "is missing"},
     {ALERT_CRITICAL, "critical", "instances critical", "has failed"},
     {ALERT_CRASHED, "crashed", "instances crashed", "has crashed"},
@@ -63,6 +63,21 @@ static const char *subject_name(const struct alert_event *event)
     if (source != NULL && ascii_has_prefix(attribute_source_origin(source), SOURCE_CONTAINER))
         return attribute_source_origin(source);
     return event->subject;
+}
+
+/* Returns false if the event's reason is empty, or only names its subject again. */
+static bool has_telling_reason(const struct alert_event *event)
+{
+    return event->reason[0] != '\0' && strcmp(event->reason, cstr_or_empty(subject_name(event))) != 0;
+}
+
+void notify_describe(const struct alert_event *event, char *out, size_t cap)
+{
+    const char *sentence = phrase_of(event)->sentence;
+    if (has_telling_reason(event))
+        snprintf(out, cap, "%s %s: %s", subject_name(event), sentence, event->reason);
+    else
+        snprintf(out, cap, "%s %s", subject_name(event), sentence);
 }
 
 /* ── summary ── */
@@ -266,8 +281,7 @@ static void put_subject(struct buf *out, const struct alert_event *event)
 
 static void put_reason(struct buf *out, const struct alert_event *event)
 {
-    bool repeats_subject = strcmp(event->reason, cstr_or_empty(subject_name(event))) == 0;
-    if (event->reason[0] != '\0' && !repeats_subject) {
+    if (has_telling_reason(event)) {
         buf_puts(out, ": ");
         put_sanitized(out, event->reason);
     }

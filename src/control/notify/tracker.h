@@ -32,6 +32,7 @@ struct occasion {
     const struct service *service; /* never NULL; without instances if it is not in the registry */
     struct instance_spec *spec;    /* of the instance concerned, or NULL */
     uint64_t revision, wall_us;
+    const char *failure;        /* Describes the failure of the instance concerned, or NULL. */
     bool is_quiet;              /* Watchers do not see the change, so it stays out of the history. */
     bool is_automatic_removal;  /* The instance has left without a deregistration. */
     bool is_removed_by_check;   /* A check's `remove=` has caused that. */

@@ -50,6 +50,13 @@ static bool is_clustered(const struct alerting *n)
     return n->deps.nodes != NULL;
 }
 
+/* Returns 0 if the history is empty. */
+static uint64_t newest_event_number(const struct alerting *n)
+{
+    const struct alert_event *newest = alert_history_next(n->tracker, alert_history_tail(n->tracker, 1));
+    return newest != NULL ? newest->number : 0;
+}
+
 /* ── callbacks ── */
 
 static void on_send(void *arg, const struct config_notify *to, const struct notify_message *m)
@@ -277,8 +284,11 @@ static void update_role(struct alerting *n)
     const struct restore_scope scope = {.has_history = becomes_leader || !n->has_begun,
                                         .notifiers = sending & ~was_sending};
     bool has_new_clock = n->skew_ms != n->deps.time->skew_ms; /* Silences may have ended too early. */
+    uint64_t newest = newest_event_number(n);
     if (scope.has_history || scope.notifiers != 0 || has_new_clock)
         restore_state(n, scope);
+    if (newest_event_number(n) != newest) /* The process that saved these events has logged them. */
+        n->logged = newest_event_number(n);
     if (!n->has_begun)
         alert_tracker_recall(n->tracker, n->deps.time->wall_us);
     if (!n->has_begun || has_new_clock)
@@ -558,6 +568,21 @@ static bool is_active(const struct alerting *n)
     return n->deps.lifecycle->upgrade != UPGRADE_HANDED_OVER && !n->deps.role->is_joining;
 }
 
+/* Logs the services that have gone down or come up since the last call. The changes of instances are logged anyway. All
+ * services share one budget, because a client can create any number of them. */
+static void log_outages(struct alerting *n)
+{
+    const struct alert_event *event;
+    while ((event = alert_history_next(n->tracker, n->logged)) != NULL) {
+        const char *name = alert_kind_name(event->kind);
+        n->logged = event->number;
+        if (event->kind == ALERT_SERVICE_DOWN && log_admit("kind", name))
+            log_event(LOG_LEVEL_WARN, name, "service", event->service, "reason", event->reason, NULL);
+        else if (event->kind == ALERT_SERVICE_UP && log_admit("kind", name))
+            log_event(LOG_LEVEL_INFO, name, "service", event->service, NULL);
+    }
+}
+
 /* Does the work of one event loop iteration: follows the leadership, runs the self-checks, sends due notifications and,
  * on the leader, saves the history. Announces new alert events to the other modules. */
 static void process_alerts(struct alerting *n)
@@ -569,9 +594,10 @@ static void process_alerts(struct alerting *n)
     n->history_ms = UINT64_MAX;
     if (n->is_leader)
         n->history_ms = history_tick(&n->history, n->deps.time);
-    const struct alert_event *newest = alert_history_next(n->tracker, alert_history_tail(n->tracker, 1));
-    if (newest != NULL && newest->number > n->seen) {
-        n->seen = newest->number;
+    log_outages(n);
+    uint64_t newest = newest_event_number(n);
+    if (newest > n->seen) {
+        n->seen = newest;
         n->deps.daemon.emit(n->deps.daemon.arg, MODULE_HISTORY_CHANGED);
     }
 }

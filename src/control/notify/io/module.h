@@ -55,6 +55,7 @@ struct alerting {
     uint64_t certificate_check_ms; /* time of the next certificate check */
     uint64_t history_ms;           /* time at which the history must be saved again */
     uint64_t seen;                 /* number of the newest alert event that was announced to watchers */
+    uint64_t logged;               /* number of the newest alert event that log_outages has considered */
 };
 
 /* Applies a silence or a node's announcement as it is in the store, where an empty value is a deletion. Ignores the

@@ -1,6 +1,7 @@
 """Every node agrees on what is wrong now. tests/unit/control/notify/test_rules.c has the rules themselves."""
 
 import json
+import socket
 import urllib.request
 
 import pytest
@@ -40,6 +41,49 @@ def test_every_node_shows_the_same_cause(cluster):
         wait_until(lambda: [(i["state"], i.get("cause")) for i in listed(node, "web")] == expected)
         with urllib.request.urlopen(f"http://{node.http}/v1/health/checks/web") as response:
             assert ["disk full" in check["Output"] for check in json.load(response)] == [True, True, False]
+
+
+def outages(node):
+    return {a["service"]: a["reason"] for a in map(pairs, node.call("ALERTS")) if a["event"] == "service_down"}
+
+
+def test_every_node_says_why_a_service_is_down(cluster):
+    c = cluster(nodes=2)
+    c[0].call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "CHECK", "ttl 1h")
+    c[0].call("REPORT", "web", "a", "PASSING")
+    c[0].call("REPORT", "web", "a", "CRITICAL", "disk full")
+    c[0].call("REGISTER", "db", "10.0.0.2", 80, "ID", "b", "TTL", "1s")
+    c[0].call("REGISTER", "mail", "10.0.0.3", 80, "ID", "c")
+    c[0].call("DEREGISTER", "mail", "c", "CRASHED")
+    expected = {"web": "a has failed: ttl 1h: disk full", "db": "b has not renewed its lease", "mail": "c has crashed"}
+    for node in c:
+        wait_until(lambda: outages(node) == expected)
+        for service, reason in expected.items():
+            assert reason in rollcall(node, "alerts", service).splitlines()[1]
+            node.wait_log(f'level=warn event=service_down service={service} reason="{reason}"')
+    c[0].call("REPORT", "web", "a", "PASSING")
+    c[1].wait_log("event=service_up service=web")
+
+
+@pytest.mark.extended
+@pytest.mark.seconds(90)
+def test_every_node_says_why_a_last_resort_has_failed(cluster):
+    """The instance has no alert of its own, and only one node has its check's output."""
+    c = cluster(nodes=2)
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        port = listener.getsockname()[1]
+        c[0].call("REGISTER", "web", "127.0.0.1", port, "ID", "a", "TTL", "1h", "CHECK", f"tcp://:{port}")
+        c.wait_answer("web", ["127.0.0.1"])
+    for node in c:
+        assert wait_until(lambda: outages(node), 60) == {"web": f"a has failed: tcp://:{port}: connection refused"}
+
+
+def test_the_reason_of_an_outage_omits_the_body_of_a_response(server):
+    s = server()
+    s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", "1h", "CHECK", "ttl 1h")
+    s.call("REPORT", "web", "a", "PASSING")
+    s.call("REPORT", "web", "a", "CRITICAL", "HTTP 500: password", "PUBLIC", len("HTTP 500"))
+    assert outages(s) == {"web": "a has failed: ttl 1h: HTTP 500"}
 
 
 def active(node):

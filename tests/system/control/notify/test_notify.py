@@ -71,6 +71,8 @@ def test_crash_does_not_duplicate_alerts(server):
     report(s, "PASSING")
     wait_until(lambda: notified(s)[2:] == [RESOLVED], what="the recovery is sent")
     assert [event(e)["event"] for e in s.call("EVENTS", "web")] == ["critical", "service_down", "passing", "service_up"]
+    assert messages(s)[0]["events"][0]["reason"] == "a has failed: ttl 1h: disk full"
+    assert s.log().count("event=service_down service=web") == 1
 
 
 def test_alert_is_resolved_after_an_upgrade(server):

@@ -318,7 +318,8 @@ static void history_requires_read_permission(void **state)
     assert_omits(&f, "db");
     assert_int_equal(http_fetch(&f, "GET /v1/history?service=WEB&count=1", ""), 200);
     assert_contains(&f, "[{\"severity\":\"critical\",\"event\":\"service_down\",\"service\":\"web\",\"id\":null,");
-    assert_omits(&f, "disk");
+    assert_contains(&f, "\"reason\":\"a has failed: ttl 1h: disk\"");
+    assert_omits(&f, "\"event\":\"critical\"");
     assert_int_equal(http_fetch(&f, "GET /v1/history?count=x", ""), 400);
     assert_int_equal(http_fetch(&f, "GET /v1/history?service=a:b", ""), 400);
     http_fixture_fini(&f);

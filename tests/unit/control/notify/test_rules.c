@@ -302,6 +302,54 @@ static void two_tags_that_lose_their_holders_are_both_reported(void **state)
     expect_after(2 * MINUTE, "60 ops: shortage web/tag primary shortage web/tag leader\n");
 }
 
+static void expect_outage(const char *reason)
+{
+    for (size_t i = 0; i < f.n_nodes; i++) {
+        const struct alert_event *event = alert_latest(f.nodes[i].events, "web", NULL);
+        assert_int_equal(event->kind, ALERT_SERVICE_DOWN);
+        assert_string_equal(event->reason, reason);
+    }
+}
+
+static void outage_keeps_the_failure_that_began_it(void **state)
+{
+    notify_add(&f, "web", "a", 0);
+    notify_add(&f, "web", "b", 0);
+    report("a", CHECK_CRITICAL);
+    crash("b");
+    expect_outage("b has crashed");
+    crash("a");
+    expect_outage("b has crashed");
+}
+
+static void outage_after_a_clean_stop_names_the_earlier_failure(void **state)
+{
+    notify_add(&f, "web", "a", 0);
+    notify_add(&f, "web", "b", 0);
+    start("c", "ttl 1d");
+    report("c", CHECK_PASSING);
+    crash("a");
+    report("c", CHECK_CRITICAL);
+    dns_fixture_remove(&f.dns, "web", "b");
+    expect_outage("c has failed: ttl 1d");
+}
+
+static void outage_without_a_failure_has_a_reason(void **state)
+{
+    start("a", CHECK_OF_CONTAINER);
+    dns_fixture_remove(&f.dns, "web", "a");
+    start("b", CHECK_OF_CONTAINER);
+    notify_advance(&f, 2 * MINUTE);
+    expect_outage("no instance has become healthy");
+}
+
+static void outage_of_a_required_service_names_the_shortage(void **state)
+{
+    require_instances(2);
+    notify_advance(&f, 2 * MINUTE);
+    expect_outage("instance count is too low: min_instances is 2");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -322,6 +370,10 @@ int main(void)
         TEST(min_instances_covers_clean_stops_and_absence),
         TEST(losing_the_last_holder_of_a_check_tag_is_an_alert),
         TEST(two_tags_that_lose_their_holders_are_both_reported),
+        TEST(outage_keeps_the_failure_that_began_it),
+        TEST(outage_after_a_clean_stop_names_the_earlier_failure),
+        TEST(outage_without_a_failure_has_a_reason),
+        TEST(outage_of_a_required_service_names_the_shortage),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
