@@ -98,6 +98,8 @@ libcli_a_SOURCES = \
 	src/cli/registration.h \
 	src/cli/signals.c \
 	src/cli/signals.h \
+	src/cli/status_summary.c \
+	src/cli/status_summary.h \
 	src/cli/stream.c \
 	src/cli/stream.h \
 	src/cli/token/create.c \

@@ -154,9 +154,7 @@ static void warn_clock(const struct reply *node, void (*callback)(void *arg, con
     callback(arg, text);
 }
 
-/* Calls `callback` for each node whose clock or settings differ from those of the others. `nodes` is the reply to
- * NODES. */
-static void warn_differences(const struct reply *nodes, void (*callback)(void *arg, const char *text), void *arg)
+void cluster_nodes_warn(const struct reply *nodes, void (*callback)(void *arg, const char *text), void *arg)
 {
     for (const struct reply *node = nodes->items; node != NULL && node < nodes->items + nodes->n; node++) {
         warn_clock(node, callback, arg);
@@ -260,7 +258,7 @@ void cluster_summary_write(const struct cluster_summary *f, const struct reply *
         write_members(f, out);
     size_t before = out->len;
     cluster_summary_warn(f, write_warning, out);
-    warn_differences(nodes, write_warning, out);
+    cluster_nodes_warn(nodes, write_warning, out);
     if (out->len > before)
         buf_putc(out, '\n');
 }
@@ -311,6 +309,6 @@ void cluster_summary_json(const struct cluster_summary *f, const struct reply *n
     json_close(j, ']');
     json_open(j, "warnings", '[');
     cluster_summary_warn(f, json_warning, j);
-    warn_differences(nodes, json_warning, j);
+    cluster_nodes_warn(nodes, json_warning, j);
     json_close(j, ']');
 }

@@ -29,6 +29,9 @@ void cluster_summary_parse(struct cluster_summary *f, char *text);
 
 /* Calls `callback` for each etcd condition that needs an operator's attention. */
 void cluster_summary_warn(const struct cluster_summary *f, void (*callback)(void *arg, const char *text), void *arg);
+/* Calls `callback` for each node whose clock or settings differ from those of the others. `nodes` is the reply to
+ * NODES. */
+void cluster_nodes_warn(const struct reply *nodes, void (*callback)(void *arg, const char *text), void *arg);
 /* Appends the node and member tables, followed by any warnings. `nodes` is the reply to NODES. */
 void cluster_summary_write(const struct cluster_summary *f, const struct reply *nodes, struct buf *out);
 /* Writes a field of INFO as a member of an open object, as a number if it looks like one. */

@@ -25,10 +25,15 @@ static int exec_external(const struct cli_command *cmd, char **argv)
                     path, strerror(errno), cmd->name);
 }
 
-/* Prints the commands by task. The shell completion reads this text. */
+/* Prints the main job as three examples, and then the commands by task. The shell completion reads this text, and
+ * takes an indented word for a command. */
 static void print_overview(void)
 {
-    printf("usage: rollcall [-s ADDRESS] [--json] COMMAND ...\n");
+    printf("rollcall register web 10.0.0.5 8080 --ttl 1h  # add an instance for an hour\n"
+           "rollcall ls web                               # list the instances of web\n"
+           "sudo rollcall resolver enable                 # resolve web.service.local here\n"
+           "\n"
+           "usage: rollcall [-s ADDRESS] [--json] COMMAND ...\n");
     for (const struct cli_command *cmd = cli_commands; cmd->name != NULL; cmd++) {
         if (cmd->heading != NULL)
             printf("\n%s:\n", cmd->heading);

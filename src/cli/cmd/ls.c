@@ -15,12 +15,24 @@
 #include "model/registry/served.h"
 #include "model/spec/spec.h"
 
-enum { KEY_HOST = 1, KEY_OVERRIDES };
+enum { KEY_CHECKS = 1, KEY_HOST, KEY_OVERRIDES };
 
 const struct arg_row ls_options[] = {
+    {KEY_CHECKS, 0, "checks", NULL, "list all health checks of the service, also those that pass"},
     {KEY_HOST, 0, "host", "ADDRESS", "list the instances of all services on a host"},
     {KEY_OVERRIDES, 0, "overrides", NULL, "list the overrides and the drained hosts"},
     {0, 0, NULL, NULL, NULL},
+};
+
+/* What `rollcall ls` lists, and the request for it. */
+struct ls_request {
+    enum { LS_SERVICES, LS_INSTANCES, LS_HOST, LS_OVERRIDES } kind;
+    const char *operand;            /* or NULL */
+    struct service_operand service; /* for LS_INSTANCES */
+    bool has_all_checks;            /* for LS_INSTANCES */
+    struct endpoint_operand host_buffer;
+    const char *argv[3];
+    size_t argc;
 };
 
 /* Separates the next item from those that are already in `out`. */
@@ -211,6 +223,26 @@ static void write_output(const struct reply *instance, const struct reply *check
     buf_printf(out, "(at least %s old)", duration_format_approx((uint64_t)silent_ms, age));
 }
 
+static bool any_has_tag(const struct reply *instances, const char *tag)
+{
+    for (size_t i = 0; i < instances->n; i++)
+        if (has_tag(&instances->items[i], tag))
+            return true;
+    return false;
+}
+
+/* Returns true if a check's result explains a problem: it does not pass, it is the last word of a silent agent, or none
+ * of the `instances` has its tag. */
+static bool explains_problem(const struct reply *instances, const struct reply *instance, const struct reply *check)
+{
+    const char *tag = reply_field_text(check, "tag", "");
+    if (reply_field_number(instance, "silent_ms", -1) >= 0)
+        return true;
+    if (tag[0] != '\0')
+        return !any_has_tag(instances, tag);
+    return strcmp(check_summary(instance, check), "passing") != 0;
+}
+
 /* Adds one row to the table of check results. */
 static void add_check_row(struct screen_table *t, const char *id, const char *status, const char *subject,
                           const char *detail)
@@ -221,8 +253,10 @@ static void add_check_row(struct screen_table *t, const char *id, const char *st
     screen_cell(t, detail);
 }
 
-/* Adds a row for each of the instance's checks, after those for problems of its address and its lease. */
-static void add_check_rows(struct screen_table *t, const struct reply *instance)
+/* Adds rows for the problems of one of the `instances`: its address, its lease and its checks. With `has_all_checks`,
+ * every check gets a row. */
+static void add_check_rows(struct screen_table *t, const struct reply *instances, const struct reply *instance,
+                           bool has_all_checks)
 {
     const char *id = reply_field_text(instance, "id", "?");
     const char *unresolved = reply_field_text(instance, "unresolved", "");
@@ -247,6 +281,8 @@ static void add_check_rows(struct screen_table *t, const struct reply *instance)
         add_check_row(t, id, "critical", "address", address_lost);
     for (size_t k = is_from_consul ? 1 : 0; k < checks->n; k++) { /* The first then only repeats the state. */
         const struct reply *check = &checks->items[k];
+        if (!has_all_checks && !explains_problem(instances, instance, check))
+            continue;
         struct buf output = {0};
         write_output(instance, check, &output);
         add_check_row(t, id, check_summary(instance, check), reply_field_text(check, "check", "?"), buf_cstr(&output));
@@ -255,12 +291,12 @@ static void add_check_rows(struct screen_table *t, const struct reply *instance)
 }
 
 /* Writes a table of check results, overdue renewals and host name resolution errors. */
-static void write_checks(const struct reply *instances, struct buf *out)
+static void write_checks(const struct reply *instances, bool has_all_checks, struct buf *out)
 {
     struct screen_table t;
     screen_table_init(&t, 4, screen_has_color());
     for (size_t i = 0; i < instances->n; i++)
-        add_check_rows(&t, &instances->items[i]);
+        add_check_rows(&t, instances, &instances->items[i], has_all_checks);
     if (t.n_cells > 0)
         buf_putc(out, '\n');
     screen_table_end(&t, out);
@@ -343,9 +379,10 @@ static void write_answer_override(const struct cli *cli, const char *service, st
 /* Writes the table of a service's instances, followed by any override of its answer mode, the check results and the
  * regions; two further requests fetch these details. Adds the columns REGION and SOURCE if any instance has one, and a
  * NODE column with the lease owner in a cluster. */
-static void write_instances(const struct cli *cli, const char *service, const struct reply *list, bool is_cluster,
-                            struct buf *out)
+static void write_instances(const struct cli *cli, const struct ls_request *request, const struct reply *list,
+                            bool is_cluster, struct buf *out)
 {
+    const char *service = request->service.name;
     struct reply regions;
     struct screen_table t;
     const char *headers[SCREEN_COLUMNS_MAX] = {"ID", "ADDRESS", "STATE", "WEIGHT", "LEASE", "TAGS", "PORTS"};
@@ -378,7 +415,7 @@ static void write_instances(const struct cli *cli, const char *service, const st
     }
     screen_table_end(&t, out);
     write_answer_override(cli, service, out);
-    write_checks(list, out);
+    write_checks(list, request->has_all_checks, out);
     write_regions(&regions, out);
     reply_fini(&regions);
 }
@@ -434,16 +471,6 @@ static void append_expired(const struct cli *cli, struct reply *list)
     reply_fini(&down);
 }
 
-/* What `rollcall ls` lists, and the request for it. */
-struct ls_request {
-    enum { LS_SERVICES, LS_INSTANCES, LS_HOST, LS_OVERRIDES } kind;
-    const char *operand;            /* or NULL */
-    struct service_operand service; /* for LS_INSTANCES */
-    struct endpoint_operand host_buffer;
-    const char *argv[3];
-    size_t argc;
-};
-
 static void request_host(struct ls_request *request, const char *text)
 {
     request->kind = LS_HOST;
@@ -475,19 +502,22 @@ static int parse_request(struct cli *cli, struct args *a, struct ls_request *out
 {
     const struct arg_row *option = cli_next_option(cli, a);
     *out = (struct ls_request){.kind = LS_SERVICES, .argv = {"LIST"}, .argc = 1};
-    if (option == NULL) {
-        int status = cli_check_operands(cli, a, 0, 1);
-        if (status != CLI_OK || a->n_operands == 0)
-            return status;
-        return parse_operand(cli, a->operands[0], out);
+    if (option != NULL) {
+        if (option->key == KEY_CHECKS)
+            out->has_all_checks = true;
+        else if (option->key == KEY_HOST)
+            request_host(out, a->value);
+        else
+            *out = (struct ls_request){.kind = LS_OVERRIDES, .argv = {"OVERRIDE"}, .argc = 1};
+        if (cli_next_option(cli, a) != NULL)
+            return cli_usage(cli, "give only one of --checks, --host and --overrides");
     }
-    if (option->key == KEY_HOST)
-        request_host(out, a->value);
-    else
-        *out = (struct ls_request){.kind = LS_OVERRIDES, .argv = {"OVERRIDE"}, .argc = 1};
-    if (cli_next_option(cli, a) != NULL)
-        return cli_usage(cli, "give only one of --host and --overrides");
-    return cli_check_operands(cli, a, 0, 0);
+    int status = cli_check_operands(cli, a, 0, out->kind == LS_SERVICES ? 1 : 0);
+    if (status != CLI_OK)
+        return status;
+    if (a->n_operands > 0)
+        return parse_operand(cli, a->operands[0], out);
+    return out->has_all_checks ? cli_usage(cli, "--checks needs a service") : CLI_OK;
 }
 
 /* Removes the instances that have `label` neither as their ID nor as a tag. */
@@ -521,7 +551,7 @@ static void write_text(const struct cli *cli, const struct ls_request *request, 
             write_services(list, out);
         break;
     case LS_INSTANCES:
-        write_instances(cli, request->service.name, list, is_cluster, out);
+        write_instances(cli, request, list, is_cluster, out);
         break;
     case LS_HOST:
         write_host(list, out);

@@ -1,4 +1,5 @@
-/* rollcall status: prints the server's INFO as aligned text or JSON. For a cluster, adds node and etcd tables. */
+/* rollcall status: prints a summary, or sections of the server's INFO as aligned text or JSON. For a cluster, adds node
+ * and etcd tables. */
 #include <string.h>
 
 #include "base/buf.h"
@@ -6,6 +7,7 @@
 #include "cli/cluster_status.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
+#include "cli/status_summary.h"
 #include "client/cmdline/screen.h"
 
 struct status_printer {
@@ -106,7 +108,7 @@ static void write_connection(struct status_printer *p)
 
 /* Formats a reply to INFO as aligned sections, or as one JSON object. Modifies `text`. For a cluster, also fetches and
  * writes the list of nodes. */
-static void write_info(const struct cli *cli, char *text, bool has_all_sections, struct buf *out)
+static void write_info(const struct cli *cli, char *text, bool has_connection, struct buf *out)
 {
     struct status_printer p = {.cli = cli, .out = out};
     struct info_line line;
@@ -114,7 +116,7 @@ static void write_info(const struct cli *cli, char *text, bool has_all_sections,
     cluster_summary_init(&p.cluster);
     if (cli->is_json)
         p.json = json_line(out);
-    if (has_all_sections)
+    if (has_connection)
         write_connection(&p);
     while (server_info_next(&text, &line))
         if (line.value == NULL)
@@ -142,7 +144,12 @@ int cli_cmd_status(struct cli *cli, struct args *a)
     status = cli_request(cli, argv, n, REPLY_TEXT, &info);
     if (status != CLI_OK)
         return status;
-    write_info(cli, info.text, a->n_operands == 0, &out);
+    if (cli->is_json)
+        write_info(cli, info.text, a->n_operands == 0, &out);
+    else if (a->n_operands > 0)
+        write_info(cli, info.text, strcmp(a->operands[0], "all") == 0, &out);
+    else
+        status_summary_write(cli, info.text, &out);
     reply_fini(&info);
     return cli_print(&out);
 }

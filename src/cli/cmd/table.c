@@ -74,8 +74,8 @@ const struct cli_command cli_commands[] = {
     {
         .heading = "find instances",
         .name = "ls",
-        .usage = "[SERVICE | --host ADDRESS | --overrides]",
-        .summary = "list all services, or the instances and health checks of one service",
+        .usage = "[[--checks] SERVICE | --host ADDRESS | --overrides]",
+        .summary = "list all services, or the instances of one service and their problems",
         .details = "SERVICE may be a full DNS name. An address in its place stands for --host.\n",
         .example = "web",
         .options = ls_options,
@@ -166,7 +166,8 @@ const struct cli_command cli_commands[] = {
     {
         .name = "status",
         .usage = "[SECTION]",
-        .summary = "print the server's status and metrics",
+        .summary = "summarize the server's status, or print a section of its metrics",
+        .details = "The SECTION `all` prints every section, and so does --json without a SECTION.\n",
         .example = "registry",
         .run = cli_cmd_status,
     },

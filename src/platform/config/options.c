@@ -198,7 +198,7 @@ static const struct option registry_options[] = {
              "without an address: an IPv4 address, an IPv6 address, both separated by a comma, or a host name. If "
              "empty, it is the address of this cluster node, else the one that reaches etcd, else the source of the "
              "default route, ignoring tunnels, else the address of the only uplink. The server follows changes of the "
-             "network, and rollcall status shows its choice."},
+             "network, and rollcall status server shows its choice."},
     {"registry", "insecure", &option_yesno, AT(registry.insecure), .value = "no",
      .help = "Whether the rollcall protocol may listen on non-loopback addresses without tokens. Any client that "
              "can connect can then register and deregister any instance."},

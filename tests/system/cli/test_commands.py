@@ -113,6 +113,20 @@ def test_ls_aligns_columns_and_shows_unhealthy_instances(server):
     assert s.cli("ls", "nobody").stderr == "no instances of nobody; see `rollcall explain nobody`\n"
 
 
+def test_ls_shows_a_healthy_instance_once(server):
+    s = server()
+    for id, status in (("good", "passing"), ("slow", "warning"), ("sick", "critical")):
+        s.cli("register", "web", "10.0.0.1", "80", "--id", id, "--check", "ttl 1h", "--source", "deploy")
+        s.cli("report", "web", id, status, f"feels {id}")
+    table, details = s.cli("ls", "web").stdout.split("\n\n")
+    assert table.count("good") == 1 and table.count("deploy") == 3
+    assert details == "slow  warning   ttl 1h  feels slow\nsick  critical  ttl 1h  feels sick\n"
+    for words in (["--checks", "web"], ["web", "--checks"]):
+        assert s.cli("ls", *words).stdout.endswith(f"\n\ngood  passing   ttl 1h  feels good\n{details}")
+    for words in (["--checks"], ["--checks", "--overrides"]):
+        assert s.cli("ls", *words, check=False).returncode == USAGE
+
+
 def test_ls_of_thousands(server):
     s = server()
     client = s.redis()
@@ -127,7 +141,7 @@ def test_ls_of_thousands(server):
 def test_status(server):
     s = server()
     s.cli("register", "web", "10.0.0.1", "80")
-    assert "Registry\n" in s.cli("status").stdout
+    assert "Registry\n" in s.cli("status", "all").stdout
     report = json.loads(s.cli("status", "--json").stdout)
     assert report["registry"]["instances"] == 1 and "dns_listen" in report["server"]
     assert list(json.loads(s.cli("status", "registry", "--json").stdout)) == ["registry"]
@@ -175,6 +189,8 @@ def test_help_covers_every_command(server):
 
 def test_help_puts_the_common_case_first():
     overview = plain("--help").stdout
+    examples = [line.split("#")[0].split()[:3] for line in overview.split("\n\n")[0].splitlines()]
+    assert examples == [["rollcall", "register", "web"], ["rollcall", "ls", "web"], ["sudo", "rollcall", "resolver"]]
     assert "\nregister instances:\n  register " in overview and "\ntroubleshoot:\n  explain " in overview
     for command in ("register", "run"):
         page = plain("help", command).stdout

@@ -27,7 +27,7 @@ LINES = [
     "doctor --root fol[der]", "run --port 1 -- rollcall-clu[ster]", "cluster inv[ite]",
     "cluster invite --with[-ca-key]", "cluster invite --ho[st]", "cluster ca sw[itch]", "status regis[try]",
     "set web --answer=ba[lanced]", "run --service=we[b]", "cluster join sample[.json]", "cluster ca add []",
-    "resolver en[able]",
+    "resolver en[able]", "status al[l]", "ls --checks we[b]",
 ]
 
 

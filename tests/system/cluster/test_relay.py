@@ -77,7 +77,7 @@ def test_node_without_etcd_follows_a_deployment(outage):
     with pytest.raises(redis.ResponseError, match="UNAVAILABLE"):
         lone.call("REGISTER", "web", "10.0.0.3", 80)
     wait_until(lambda: "receives changes through the node n" in explanation(lone, "web"))
-    wait_until(lambda: "receives changes through the node n" in lone.cli("status", check=False).stdout)
+    wait_until(lambda: "receives changes through the node n" in lone.cli("status", "all", check=False).stdout)
 
     proxy.unblock()
     write(lone, "REGISTER", "web", "10.0.0.3", 80, "TTL", 0)
@@ -125,7 +125,7 @@ def test_node_follows_a_rolling_restart_of_its_peers(outage):
     write(c[0], "DRAIN", "web", "old")
     c.wait_answer("web", [])
 
-    assert "removed" not in c[0].cli("status", check=False).stdout
+    assert "removed" not in c[0].cli("status", "all", check=False).stdout
     for name, token in (("removed", "secret"), ("lone", token_of(c, "lone")), ("lone", old_token)):
         with pytest.raises(redis.RedisError, match="invalid node authentication token"):
             c[0].call("NODE", 1, name, token)

@@ -142,8 +142,8 @@ def test_secrets_are_delivered_and_never_shown(server, webhook, tmp_path):
     assert s.cli("config", "diff", "-", stdin=s.call("SHARED", "SECRETS")[3]).stdout == "no changes\n"
     shown.append(apply(s, text.replace("200-", "404-")).stdout)
     assert "~ [notify ops] url = (the secret differs)\n" in shown[-1]
-    for command in [("notify", "test", "ops"), ("notify",), ("events",), ("status",), ("config", "show", "--json"),
-                    ("config", "diff", "--json", s.write("other.conf", text))]:
+    for command in [("notify", "test", "ops"), ("notify",), ("events",), ("status",), ("status", "all"),
+                    ("config", "show", "--json"), ("config", "diff", "--json", s.write("other.conf", text))]:
         done = s.cli(*command, check=False)
         shown.append(done.stdout + done.stderr)
     assert s.cli("events").stdout.count("config_applied") == 3

@@ -100,7 +100,9 @@ def test_a_tag_check_does_not_disable_the_renew_timeout(server, pair):
 def test_listings_show_the_tag(db):
     a, b = instance(db, "db", "a"), instance(db, "db", "b")
     assert (a["tags"], a["check_tags"], b["tags"], "check_tags" in b) == (["eu", "primary"], ["primary"], [], False)
-    text = db.cli("ls", "db").stdout
+    assert "tagged" not in db.cli("ls", "db").stdout
+    assert " untagged " in db.cli("ls", "b.db.service.local").stdout  # No listed instance has the tag.
+    text = db.cli("ls", "--checks", "db").stdout
     assert "eu,primary" in text and " tagged " in text and " untagged " in text and "critical" not in text
     assert '"check_tags":["primary"]' in "".join(db.cli("--json", "ls", "db").stdout.split())
     native = get(db, "/v1/services/db")["instances"][0]

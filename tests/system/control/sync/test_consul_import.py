@@ -359,7 +359,8 @@ def test_bad_responses_remove_nothing(importer, consul, tmp_path):
         consul.recover()
         wait_until(lambda: not stall_reason(s), what="the import resumes")
     assert {request[2] for request in consul.requests} == {TOKEN}
-    assert TOKEN not in s.log() + s.cli("status").stdout + s.cli("config", "show", check=False).stdout
+    assert TOKEN not in s.cli("status").stdout + s.cli("status", "all").stdout
+    assert TOKEN not in s.log() + s.cli("config", "show", check=False).stdout
 
 
 def test_services_that_acls_hide_cause_a_warning(importer, consul):

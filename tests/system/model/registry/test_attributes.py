@@ -101,7 +101,7 @@ def test_source_is_shown_and_changes_nothing_else(server):
     s.call(*checked, "container new")
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "f", "SOURCE", "a renewal of what the file defines")
     s.call("REGISTER", "web", "10.0.0.3", 80, "ID", "n")
-    rows = s.cli("ls", "web").stdout.splitlines()
+    rows = s.cli("ls", "--checks", "web").stdout.splitlines()
     column = rows[0].index("SOURCE")
     assert {row[0]: row[column:] for row in rows[1:4]} == {"f": "file web.json", "c": "container new", "n": ""}
     assert rows[-1].split() == ["c", "passing", "ttl", "1h", "fine"]

@@ -244,7 +244,7 @@ def test_the_best_default_route_decides_and_a_tie_is_reported(host, start):
     [warning] = s.wait_log("ambiguous")
     assert "level=warn" in warning
     assert status(s)["default_address"] == "10.2.0.9"
-    assert f"ambiguous: {LAN} is as likely; set [registry] services_address" in s.cli("status").stdout
+    assert f"ambiguous: {LAN} is as likely; set [registry] services_address" in s.cli("status", "server").stdout
     s.write("rollcalld.conf", f"[registry]\nservices_address = {LAN}\n")
     s.signal(signal.SIGHUP)
     wait_for(s, "db", LAN)
