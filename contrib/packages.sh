@@ -1,4 +1,4 @@
-# Debian package lists and installation functions, sourced by the scripts in contrib.
+# Debian package lists and functions for installing and building, sourced by the scripts in contrib.
 # shellcheck shell=sh disable=SC2034 # The sourcing scripts use the package lists.
 
 # Build dependencies.
@@ -129,4 +129,27 @@ source_copy() {
         --exclude=./proto --exclude=.deps --exclude=.dirstamp --exclude=./stamp-h1 --exclude='*.so' --exclude='*.trs' \
         --exclude=__pycache__ -cf - . | tar -C "$2" --no-same-owner -xf -
     (cd "$2" && autoreconf -i)
+}
+
+# Summarizes the output of make or dpkg-buildpackage while it runs, in plain lines that suit a terminal and a log. $1 is
+# an optional estimate of the number of files.
+# shellcheck disable=SC2120 # Only some of the sourcing scripts pass it.
+show_progress() {
+    compiled=0 passed=0
+    while read -r line; do
+        case $line in
+        dh_auto_configure*) echo "configuring" ;;
+        dh_auto_build*) echo "compiling" ;;
+        dh_auto_test*) echo "compiling and running the tests" ;;
+        dh_prep*) echo "packing" ;;
+        *' -c -o '* | 'CC '*)
+            compiled=$((compiled + 1))
+            [ $((compiled % 25)) -ne 0 ] || echo "  $compiled${1:+ of about $1} files compiled"
+            ;;
+        PASS:*)
+            passed=$((passed + 1))
+            [ $((passed % 25)) -ne 0 ] || echo "  $passed test programs passed"
+            ;;
+        esac
+    done
 }

@@ -89,7 +89,19 @@ trap 'exit 130' INT TERM
 
 # ── the build ──
 
-# shellcheck disable=SC2154 # The sourcing script sets $top and loads packages.sh.
+# Builds a copy of the source in $work/build. Prints the progress, and writes all other output to the file $1.
+# shellcheck disable=SC2154 # The sourcing script sets $top.
+build_copy() {
+    note "preparing the source"
+    source_copy "$top" "$work/src" >>"$1" 2>&1 && mkdir "$work/build" && cd "$work/build" || return 1
+    note "configuring"
+    "$work/src/configure" -q --disable-tests >>"$1" 2>&1 || return 1
+    note "compiling"
+    make -s -j"$(nproc)" 2>&1 | tee -a "$1" | show_progress "$(find "$work/src/src" -name '*.c' | wc -l)"
+    return "${PIPESTATUS[0]}"
+}
+
+# shellcheck disable=SC2154 # The sourcing script loads packages.sh.
 build() {
     bin=$work/bin
     export ROLLCALL_CONFIG=/dev/null # This host's client.conf is for other servers.
@@ -100,11 +112,10 @@ build() {
         cd "$work" || exit
         return
     fi
-    caption "Building rollcall in $work"
+    caption "Building rollcall in $work; this takes a few minutes"
     packages_need "$packages_build" "$packages_try"
     programs_need dig redis-cli
-    if ! { source_copy "$top" "$work/src" && mkdir "$work/build" && cd "$work/build" &&
-        "$work/src/configure" -q --disable-tests && make -s -j"$(nproc)"; } >"$work/build.log" 2>&1; then
+    if ! build_copy "$work/build.log"; then
         tail -n 40 "$work/build.log" >&2
         fail "the build failed"
     fi
