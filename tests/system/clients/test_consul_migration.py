@@ -72,6 +72,7 @@ def test_guide_loses_no_request(tmp_path):
                    f"{n_imported} {n_own}")
 
         t.install()
+        t.use_default_client_settings()
         guide = Guide("docs/migrating-from-consul.md", t)
         t.run(f"ln -s {Tool('consul').program} {Tool('hcl2json').program} /usr/local/bin/")
         t.run("ip address add 10.0.0.53/32 dev lo")
@@ -90,7 +91,7 @@ def test_guide_loses_no_request(tmp_path):
         more_traffic()
 
         t.write("/etc/rollcall/rollcalld.conf", "[registry]\nservices_dir =")  # The agent reads the files.
-        t.write("/etc/rollcall/conf.d/network.conf", guide.take("[dns]"))
+        t.write("/etc/rollcall/conf.d/migration.conf", guide.take("[dns]"))
         guide.take("sudo systemctl restart")
         t.start_server()
         t.write("/etc/rollcall/conf.d/consul.conf", guide.take("[dns]"))
@@ -104,7 +105,7 @@ def test_guide_loses_no_request(tmp_path):
 
         t.run("rollcall agent --engine none 2>agent.log &")
         t.run(guide.take("sudo rollcall agent"), "... event=script_user file=db.json user=nobody ...")
-        guide.run("rollcall ls")
+        guide.run("sudo rollcall ls")
         wait_sources("web", 9, 1)
         t.wait("rollcall ls db", "... critical ... db.json ...")
         more_traffic()
