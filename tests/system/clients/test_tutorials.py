@@ -427,11 +427,11 @@ def test_upgrades_and_backups(terminal, guide):
     terminal.wait("cat rollcalld.log", "... event=upgrade_started ...")
     guide.run("rollcall restore /var")
 
-    terminal.run("echo 127.0.0.1 old >>/etc/hosts && ip address add 10.0.0.1 dev lo && mkdir other")
+    terminal.run("ip address add 10.0.0.1 dev lo && mkdir other")
     terminal.start("rollcalld --dev --registry 10.0.0.1:5380 --http 127.0.0.1:0 -o registry.insecure=yes"
                    " -o store.type=sqlite -o store.path=$PWD/other/registry.db")
     terminal.wait("rollcall -s 10.0.0.1 ls")
-    guide.run("rollcall -s 10.0.0.1")
+    terminal.run("ROLLCALL_SERVER=10.0.0.1 " + guide.take("rollcall restore moving.json"))
     terminal.stop()
 
     terminal.run("cp other/registry.db . && head -c 24 /dev/zero | dd of=registry.db conv=notrunc")
