@@ -193,6 +193,14 @@ def test_only_ready_pods_whose_port_is_open_are_served(site, namespace):
     site.wait_addresses("web", A, B)
 
 
+def test_a_rollout_of_a_single_pod_does_not_empty_its_name(site, namespace):
+    shop = serving(namespace, A)
+    start = len(site.server.log())
+    shop.apply(endpoint_slice("app", B))
+    site.wait_addresses("web", B)
+    assert re.search("new=passing.*event=deregistered", site.server.log()[start:], re.DOTALL)
+
+
 def test_slices_and_families_are_joined_without_duplicates(site, namespace):
     longest = "fd00:2444:ffff:ffff:ffff:ffff:ffff:ffff"
     shop = namespace("n" * 63)
@@ -212,8 +220,8 @@ def test_what_cannot_be_copied_is_named_and_the_rest_is_served(site, namespace):
                endpoint_slice("udp", B, ports=[udp]), endpoint_slice("portless", C, ports=None),
                endpoint_slice("external", "db.example.com", family="FQDN"))
     shop.start("web app\nweb udp\nweb portless\nweb external\nweb typo\nother app htpp\n")
-    shop.wait_status("Ready addresses: 1; warning: Service app .* TCP port htpp; .* external .* routable IP address; "
-                     ".* portless .* TCP port .*; .* typo has no EndpointSlice; .* udp .* TCP port .*")
+    shop.wait_status("Ready addresses: 1; warning: Service app .* TCP port named htpp; .* external .* routable IP "
+                     "address; .* portless .* TCP port; .* typo has no EndpointSlice; .* udp .* TCP port")
     site.wait_addresses("web", A)
     assert ports(site, "web") == [8080]
 
