@@ -496,7 +496,7 @@ int endpoint_choose(const struct translation_input *in, const struct labels *l, 
     if (has_host_address && agent->is_address_chosen && host_is_loopback(agent->host_address))
         buf_printf(warnings,
                    "the host's address is %s, which other hosts and containers cannot reach; give the agent "
-                   "--address\n",
+                   "--address, or address under [agent] in client.conf\n",
                    agent->host_address);
     struct port_choices *c = &out->choices;
     if (out->inner.is_udp || reach_port(out, in, out->inner) == 0)
