@@ -142,8 +142,10 @@ static void offer_local_token(struct client_settings *s, struct client_options *
     bool is_agent = s->section != NULL;
     const char *path = is_agent ? LOCAL_TOKEN_FILE(LOCAL_AGENT) : LOCAL_TOKEN_FILE(LOCAL_ADMIN);
     o->has_local_token = client_uses_own_server(o) && access(path, F_OK) == 0 && offer_token(s, o, path);
-    if (o->has_local_token)
+    if (o->has_local_token) {
         o->server = default_socket;
+        o->server_file = path;
+    }
 }
 
 /* Without the file's token, the command is anonymous, and the note explains that if the server refuses it. */

@@ -8,6 +8,7 @@
 #include "api/resp/command_private.h"
 #include "api/resp/resp_backend.h"
 #include "base/text/cstr.h"
+#include "model/spec/author.h"
 
 #define CLIENTS_LISTED_MAX  100
 #define SERVICES_LISTED_MAX 100
@@ -142,22 +143,27 @@ static void write_clients(struct writer *w, const struct command_call *call)
     writer_close_array(w);
 }
 
-static bool has_lease(const struct service *s)
+static bool is_of_local_agent(const struct instance_spec *spec)
+{
+    return attribute_count(spec, ATTRIBUTE_HOST_NAME) > 0 && author_reach(spec_author(spec)) != REACH_NETWORK;
+}
+
+static bool has_lease(const struct service *s, bool ignores_local_agent)
 {
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
-        if (i->spec->lease_ms != 0)
+        if (i->spec->lease_ms != 0 && !(ignores_local_agent && is_of_local_agent(i->spec)))
             return true;
     return false;
 }
 
-static void write_leased_services(struct writer *w, const struct registry *r)
+static void write_leased_services(struct writer *w, const struct registry *r, bool ignores_local_agent)
 {
     size_t n = 0;
 
-    writer_open_array(w, "leased");
+    writer_open_array(w, ignores_local_agent ? "leased_by_others" : "leased");
     for (const struct service *s = registry_each(r, NULL); s != NULL && n < SERVICES_LISTED_MAX;
          s = registry_each(r, s)) {
-        if (!has_lease(s))
+        if (!has_lease(s, ignores_local_agent))
             continue;
         writer_text(w, NULL, s->name);
         n++;
@@ -178,7 +184,8 @@ static enum command_outcome describe_clients(struct command_call *call)
     writer_bool(w, "has_tokens", access_has_tokens(call->server->tokens));
     if (is_open) {
         write_clients(w, call);
-        write_leased_services(w, call->server->registry);
+        write_leased_services(w, call->server->registry, false);
+        write_leased_services(w, call->server->registry, true);
     }
     writer_close_map(w);
     return COMMAND_REPLIED;

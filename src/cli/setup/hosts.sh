@@ -275,6 +275,7 @@ invitation_sum() { tail -n 1 "$tmp/received"; }
 
 install_invitation() {
     choose_routable_only
+    note_enabled_clients
     save_identity
     put "$state/version" 644 <<<"${invitation[version]}"
     install_credentials
@@ -307,7 +308,7 @@ join_as_server() {
 # The last steps of `init` and `join`.
 finish_joining() {
     step "write $client_config, and start the agent" start_agent
-    [ ! -e "$file_instances" ] || step "hand the service files to the agent" drop_file_instances
+    [ ! -e "$file_instances" ] || step "hand this host's instances to the agent" drop_file_instances
     step "start the timer that follows changes of the servers" start_refresh_timer
     [ -z "$with_resolver" ] || step "point the resolver at the cluster, and verify it" enable_resolver
 }
@@ -702,7 +703,8 @@ current_other_servers() (
 )
 
 leave_cluster() {
-    local advice='' heirs=''
+    local advice='' heirs='' clients unit
+    clients=$(cat "$enabled_clients" 2>/dev/null) || :
     if [ -e "$ca_key" ] || [ -e "$next_ca_key" ]; then
         heirs=$(current_other_servers)
     fi
@@ -726,7 +728,13 @@ First finish with rollcall cluster ca switch and retire, or else start again wit
     fi
     [ "$role" != server ] || step "stop etcd, and delete its data" remove_etcd
     step "delete the certificates and tokens in $state" remove_state
+    for unit in $clients; do
+        step "start $unit again, which this host used before" start_unit "$unit"
+    done
     conclude "$name has left the cluster.$advice"
+    if runs_node; then
+        conclude "rollcalld has its earlier registrations and tokens again, even those that the cluster has revoked."
+    fi
 }
 
 command_leave() {

@@ -33,7 +33,8 @@ confirm_loss_of_clients() {
     [ -z "$clients" ] || confirm "A cluster requires a token and TLS. These clients lose access until they have both,
 and their services leave DNS when the leases end:
 $clients
-To connect another host again, run this right afterwards:
+On this host, root's rollcall commands reconnect by themselves. Connect another host right afterwards, and then revoke
+its present token:
     rollcall cluster invite --host NAME --write SERVICES | ssh HOST sudo rollcall cluster join"
 }
 
@@ -111,6 +112,7 @@ switch_to_node() {
 
 create_credentials() {
     systemctl -q is-active rollcall-agent || choose_routable_only # init keeps what the standalone server has.
+    note_enabled_clients
     save_identity
     [ -e "$ca_key" ] || create_ca "$ca_key"
     [ ! -e "$state/node.pem" ] || return 0
@@ -138,6 +140,13 @@ choose_identity() {
         parse_host "$(hostname -s | tr '[:upper:]' '[:lower:]')=${own[0]}"
     fi
     cluster_id=$(openssl rand -hex 8) name=$target role=server address=$target_address servers=("$address")
+}
+
+warn_of_loopback_instances() {
+    local services
+    services=$(as_admin export --min-instances 0 2>/dev/null |
+        jq -r '[.services[] | select(.address | test("^(127[.]|::1$)")) | .name] | unique | join(" ")') || :
+    [ -z "$services" ] || say "warning: other hosts cannot connect to the loopback addresses of: $services"
 }
 
 # The file marks a host on which `init`, rather than `join`, has begun.
@@ -178,6 +187,7 @@ command_init() {
     fi
     step "run rollcalld as a node, with $node_config" switch_to_node
     finish_joining
+    [ -n "$is_dry_run" ] || warn_of_loopback_instances
     conclude "The cluster is running. Keep a copy of $ca_key in a safe place."
 }
 

@@ -31,12 +31,14 @@ server_state_dir() { setting server state_dir /var/lib/rollcall; }
 
 # Refuses to override a setting that the operator has chosen.
 check_settings() {
-    local pair
+    local pair found=''
     for pair in registry.tls_{cert,key,ca,mode} etcd.{endpoints,prefix,node,address,tls,user,{ca,cert,key}_file}; do
-        if [ -n "$(setting "${pair%.*}" "${pair#*.}")" ]; then
-            fail "the cluster sets [${pair%.*}] ${pair#*.} itself; remove it from $main_config or $etc/conf.d"
-        fi
+        [ -z "$(setting "${pair%.*}" "${pair#*.}")" ] || found+="${found:+, }[${pair%.*}] ${pair#*.}"
     done
+    if [ -n "$found" ]; then
+        fail "the cluster sets $found itself; remove those lines from $main_config or $etc/conf.d," \
+            "and repeat the command without reloading rollcalld"
+    fi
     if [[ $(setting access anonymous) =~ (^| )(write=|admin) ]]; then
         fail "[access] anonymous would let anyone on the network write; remove that right, and use tokens"
     fi
@@ -217,6 +219,17 @@ END
 # Every host has the same bridge addresses. A host that is a member already keeps registering them.
 choose_routable_only() {
     has_identity || put "$state/routable-only" 644 <<<yes
+}
+
+# `leave` starts these again, with the settings that the host had before.
+enabled_clients=$state/enabled-clients
+note_enabled_clients() {
+    local unit
+    ! has_identity || return 0
+    (umask 022 && mkdir -p "$state")
+    for unit in rollcall-agent rollcall-virtual; do
+        ! systemctl --quiet is-enabled $unit || echo $unit
+    done >"$enabled_clients"
 }
 
 apply_clients() {

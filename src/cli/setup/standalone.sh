@@ -1,7 +1,7 @@
 # Moves what a standalone server has into the cluster; see "From a standalone server" in docs/design/setup.md.
 # shellcheck shell=bash disable=SC2034,SC2154,SC2016 # The parts share variables, and jq has its own.
 
-file_instances=$state/standalone-files # SERVICE ID of each instance that came from a service file
+file_instances=$state/standalone-files # SERVICE ID of each instance that this host's agent takes over
 pause_password=$state/pause.password   # exists while the server may be paused
 pause_socket=/run/rollcall/paused.sock
 is_paused=''
@@ -137,11 +137,14 @@ copy_settings() {
     quietly as_private_admin restore "$tmp/settings.json"
 }
 
+# The agent's own instances get new IDs too if its address changes, as it does from 127.0.0.1.
 note_file_instances() {
     local services
+    jq -r '.services[]? | select(.host_name and (.author // "" | startswith("remote") | not))
+        | "\(.name) \(.id)"' "$tmp/backup.json" >"$file_instances"
     [ "$(ask_standalone status services --json | jq .services.service_file_instances)" != 0 ] || return 0
     mapfile -t services < <(services_in_backup '.lease == null and .author == null')
-    list_instances ask_standalone "${services[@]}" | jq -r 'select(.file) | "\(.service) \(.id)"' >"$file_instances"
+    list_instances ask_standalone "${services[@]}" | jq -r 'select(.file) | "\(.service) \(.id)"' >>"$file_instances"
 }
 
 # The first pass keeps the pause short. It may fail, for example for a lease that only the shared settings allow.
@@ -161,12 +164,17 @@ copy_standalone() {
 # agent_has SERVICE: only this host's agent registers with its host token.
 agent_has() { list_instances as_admin "$1" | select_authored "$name" | grep . || fail "it is not registered"; }
 
+# Prints the ID of the agent's instance that corresponds to the copy, or fails.
+find_heir() { # SERVICE COPY_AS_JSON
+    list_instances as_admin "$1" | jq -s --argjson copy "$2" 'map(select(.port == $copy.port))
+        | map(select(.address == $copy.address))[], map(select(.source == $copy.source))[]' |
+        select_authored "$name" | awk 'NR == 1 { print $3 }' | grep .
+}
+
 # Gives the agent's instance, which has another ID, the drain, the overrides and the reports of the copy.
 pass_on() { # SERVICE ID, with the instance's JSON as the third argument
     local heir options
-    heir=$(list_instances as_admin "$1" |
-        jq --argjson copy "$3" 'select(.address == $copy.address and .port == $copy.port)' |
-        select_authored "$name" | awk 'NR == 1 { print $3 }')
+    heir=$(find_heir "$1" "$3") || :
     if [ -z "$heir" ]; then
         say "warning: the agent has no instance of $1 at the address of $2; any drain or override of that has ended"
         return
@@ -183,15 +191,28 @@ pass_on() { # SERVICE ID, with the instance's JSON as the third argument
         quietly as_admin set $options -- "$1" "$heir"
         quietly as_admin set --reset -- "$1" "$2"
     fi
-    jq --arg heir "$heir" '.id = $heir' <<<"$3" | print_reports | send_reports as_admin
+    # The agent has newer results of its own checks.
+    jq --arg heir "$heir" '.id = $heir | (.checks[] | select(.check | startswith("agent:")) | .status) = null' <<<"$3" |
+        print_reports | send_reports as_admin
 }
 
-# The copies of the service files' instances are permanent, and keep DNS complete until the agent has taken over.
+find_copy() { # SERVICE ID
+    list_instances as_admin "$1" | jq -c --arg id "$2" --arg own ":host-$name" '
+        select(.id == $id and (.author // "" | contains($own) | not))'
+}
+
+# The copies keep DNS complete until the agent has taken over. A container may have stopped meanwhile.
 drop_file_instances() {
     local service id copy
     while read -r service id; do
-        retry 30 "hand $service to the agent; see journalctl -u rollcall-agent, and repeat init" agent_has "$service"
-        copy=$(list_instances as_admin "$service" | jq -c --arg id "$id" 'select(.id == $id and .source == null)')
+        copy=$(find_copy "$service" "$id")
+        [ -n "$copy" ] || continue
+        if jq -e '.lease_ms == 0' <<<"$copy" >/dev/null; then
+            retry 30 "hand $service to the agent; see journalctl -u rollcall-agent, and repeat init" agent_has "$service"
+        else
+            (retry 5 "find the agent's instance" find_heir "$service" "$copy") 2>/dev/null || :
+        fi
+        copy=$(find_copy "$service" "$id") # The agent may have registered the same ID.
         if [ -n "$copy" ]; then
             pass_on "$service" "$id" "$copy"
             quietly as_admin deregister -- "$service" "$id"

@@ -66,12 +66,13 @@ static struct client_options operator_options(const struct client_options *confi
     return options;
 }
 
-static void write_locked_out(const struct reply *state, struct buf *out)
+static void write_locked_out(const struct creation *c, const struct reply *state, struct buf *out)
 {
     const struct reply *clients = reply_field_list(state, "clients");
-    const struct reply *leased = reply_field_list(state, "leased");
+    bool omits_agent = c->equips_host && reply_field(state, "leased_by_others") != NULL;
+    const struct reply *leased = reply_field_list(state, omits_agent ? "leased_by_others" : "leased");
     if (clients->n > 0)
-        buf_puts(out, "These clients are connected or have recently made changes, and lose access:\n");
+        buf_puts(out, "These clients are connected or have recently made changes:\n");
     for (size_t i = 0; i < clients->n; i++) {
         bool is_http = strcmp(reply_field_text(&clients->items[i], "interface", ""), "http") == 0;
         buf_puts(out, "  ");
@@ -92,14 +93,14 @@ static void write_locked_out(const struct reply *state, struct buf *out)
 static int confirm_closing(const struct creation *c, const struct reply *state)
 {
     struct buf text = {0};
-    write_locked_out(state, &text);
+    write_locked_out(c, state, &text);
     int status = CLI_OK;
     xbuf_check(&text);
     if (text.len > 0) {
         fputs("Once the server has a token, it refuses every client that has none.\n", stderr);
         screen_print_to(stderr, &text);
         if (c->equips_host)
-            fputs("This does not concern the agent and root's commands on this host, which get tokens now.\n", stderr);
+            fputs("This host's agent and root's rollcall commands get tokens now, and keep working.\n", stderr);
         status = token_confirm(c->args);
     }
     buf_fini(&text);

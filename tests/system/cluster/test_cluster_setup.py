@@ -68,14 +68,14 @@ def test_init_hands_service_files_to_its_own_agent(boot):
     assert (other["id"], other["draining"], other.get("override_priority")) == ("elsewhere", False, None)
 
 
-def start_standalone_server(host, closed="no"):
+def start_standalone_server(host, closed="no", is_on_network=True):
     """Its agent registers the service `own`, from a directory that the server does not read."""
     host.path("/run/own").mkdir()
     host.path("/run/own/own.json").write_text(json.dumps({"service": {"name": "own", "port": 80}}))
     host.path(f"{host.etc}/client.conf").write_text("[agent]\nservices = /run/own\n")
-    host.path(f"{host.etc}/rollcalld.conf").write_text(
-        f"[dns]\nlisten = 127.0.0.1:53, {host.address}:53\n[access]\nclosed = {closed}\n")
-    host.run("systemctl start rollcalld; systemctl start rollcall-agent")
+    listen = f"[dns]\nlisten = 127.0.0.1:53, {host.address}:53\n" if is_on_network else ""
+    host.path(f"{host.etc}/rollcalld.conf").write_text(f"{listen}[access]\nclosed = {closed}\n")
+    host.run("systemctl start rollcalld; systemctl enable rollcall-agent; systemctl start rollcall-agent")
 
 
 def author_of(server, service):
@@ -96,7 +96,8 @@ def test_first_token_keeps_the_hosts_own_clients_working(boot):
     start_standalone_server(a)
     wait_until(lambda: a.resolve(a, "own"))
     answers = watch_name(a, "own")
-    assert "own" in a.refusal("rollcall token create shop write=web")
+    a.run("rollcall register script 10.0.0.9 80")
+    assert a.refusal("rollcall token create shop write=web").split("lease ends:\n")[1].startswith("  script\nThis")
     assert not list(a.path(a.etc).glob("*.token"))
     assert re.fullmatch("[0-9a-f]{32}\n", a.run("rollcall token create shop write=web --yes").stdout)
     wait_until(lambda: author_of(a, "own") == ["local:local-agent"])
@@ -134,15 +135,20 @@ def test_a_standalone_server_gains_a_second_host_with_two_commands(boot):
     a, app = boot("a", "app")
     a.run("""ip link add docker0 up type bridge; ip address add 172.17.0.1/16 dev docker0
         ip address add 2001:db8::1/64 dev eth0 nodad""")
-    start_standalone_server(a)
-    wait_until(lambda: a.resolve(a, "own"))
+    start_standalone_server(a, is_on_network=False)
+    wait_until(lambda: author_of(a, "own"))
+    a.run("rollcall set own 127.0.0.1:80 --weight 7; rollcall register local 127.0.0.1 80 --ttl 0")
     answers = watch_name(a, "own")
-    a.run("rollcall cluster init")
+    assert "loopback addresses of: local\n" in a.run("rollcall cluster init").stderr
+    [own] = json.loads(a.run("rollcall ls --json own").stdout)
+    assert (own["address"], own["override_weight"]) == (a.address, 7)
     app.join(a, "invite --host app --write web")
     app.add_service("web")
     wait_until(lambda: app.resolve(a, "web") == [app.address])
-    wait_until(lambda: author_of(a, "own")[0].endswith(":host-a"))
-    assert answers() == {"1"}
+    assert "0" not in answers()
+
+    a.run("rollcall cluster leave --yes; systemctl is-enabled rollcall-agent; systemctl is-active rollcall-agent")
+    app.run("rollcall cluster leave; ! systemctl is-active rollcall-agent")
 
 
 def test_init_names_the_hosts_that_lose_access(boot):
@@ -163,7 +169,10 @@ def test_init_names_the_hosts_that_lose_access(boot):
         "this host: cron"]
     assert not a.path(a.state).exists()
 
-    a.run("rollcall cluster init --yes")
+    a.run("printf '[registry]\\ntls_cert = /a\\ntls_key = /b\\n' >>$CONFIG")
+    assert "[registry] tls_cert, [registry] tls_key" in a.refusal("rollcall cluster init --yes")
+    a.run("sed -i /^tls_/d $CONFIG; rollcall cluster init --yes")
+    wait_until(lambda: [author.split(":")[1] for author in author_of(a, "own")] == ["host-a"])
     assert valid_tokens(a) == ["admin-a", "app", "host-a", "job"]
     app.join(a, "invite --host app --write web")
     wait_until(lambda: [author.split(":")[1] for author in author_of(a, "web")] == ["host-app"])
