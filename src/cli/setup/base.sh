@@ -261,6 +261,18 @@ as_admin() { ask "$(endpoints '' $registry_port "${servers[@]}")" admin "$@"; }
 as_host() { ask "$(endpoints '' $registry_port "${servers[@]}")" host "$@"; }
 ask_own_node() { ask "$(endpoint "$address" "$registry_port")" host "$@"; }
 
+# Deregisters each SERVICE ID on standard input. Hundreds in a row would outlast their leases, so several run at once.
+deregister_all() {
+    local service id n=0
+    rm -f "$tmp/failed"
+    while read -r service id; do
+        [ -z "$id" ] || as_admin deregister -- "$service" "$id" >/dev/null || touch "$tmp/failed" &
+        [ $((++n % 16)) -ne 0 ] || wait
+    done
+    wait
+    [ ! -e "$tmp/failed" ]
+}
+
 # json_strings NAME: prints the members with that name, which have no escapes. An application host may lack jq.
 json_strings() { grep -o "\"$1\":\"[^\"]*\"" | cut -d '"' -f 4 || :; }
 

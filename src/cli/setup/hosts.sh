@@ -308,7 +308,7 @@ join_as_server() {
 # The last steps of `init` and `join`.
 finish_joining() {
     step "write $client_config, and start the agent" start_agent
-    [ ! -e "$file_instances" ] || step "hand this host's instances to the agent" drop_file_instances
+    [ ! -e "$own_instances" ] || step "hand this host's instances to the agent" hand_over_instances
     step "start the timer that follows changes of the servers" start_refresh_timer
     [ -z "$with_resolver" ] || step "point the resolver at the cluster, and verify it" enable_resolver
 }
@@ -555,14 +555,10 @@ remove_known_host() { # after find_host
 # The leases would expire and raise alerts. While the token is valid, an agent would register the instances again.
 # Deregistering an instance that is gone ends its alert.
 revoke_host() { # NAME
-    local leases service id n=0
+    local leases
     leases=$(list_leases "$1")
     revoke_tokens_of "$1"
-    while read -r _ service id; do
-        [ -z "$id" ] || as_admin deregister -- "$service" "$id" >/dev/null &
-        [ $((++n % 16)) -ne 0 ] || wait # Hundreds in a row would outlast their leases.
-    done <<<"$leases"
-    wait
+    cut -d ' ' -f 2,3 <<<"$leases" | deregister_all || :
     mark_renewed "$1"
     handle_remains "$1"
 }

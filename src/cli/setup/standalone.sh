@@ -1,7 +1,7 @@
 # Moves what a standalone server has into the cluster; see "From a standalone server" in docs/design/setup.md.
 # shellcheck shell=bash disable=SC2034,SC2154,SC2016 # The parts share variables, and jq has its own.
 
-file_instances=$state/standalone-files # SERVICE ID of each instance that this host's agent takes over
+own_instances=$state/standalone-files # SERVICE ID of each instance that this host's agent takes over
 pause_password=$state/pause.password   # exists while the server may be paused
 pause_socket=/run/rollcall/paused.sock
 is_paused=''
@@ -138,18 +138,18 @@ copy_settings() {
 }
 
 # The agent's own instances get new IDs too if its address changes, as it does from 127.0.0.1.
-note_file_instances() {
+note_own_instances() {
     local services
     jq -r '.services[]? | select(.host_name and (.author // "" | startswith("remote") | not))
-        | "\(.name) \(.id)"' "$tmp/backup.json" >"$file_instances"
+        | "\(.name) \(.id)"' "$tmp/backup.json" >"$own_instances"
     [ "$(ask_standalone status services --json | jq .services.service_file_instances)" != 0 ] || return 0
     mapfile -t services < <(services_in_backup '.lease == null and .author == null')
-    list_instances ask_standalone "${services[@]}" | jq -r 'select(.file) | "\(.service) \(.id)"' >>"$file_instances"
+    list_instances ask_standalone "${services[@]}" | jq -r 'select(.file) | "\(.service) \(.id)"' >>"$own_instances"
 }
 
 # The first pass keeps the pause short. It may fail, for example for a lease that only the shared settings allow.
 copy_standalone() {
-    note_file_instances
+    note_own_instances
     (copy_instances && copy_reports) &>/dev/null || :
     pause_standalone
     read_standalone
@@ -159,28 +159,33 @@ copy_standalone() {
     copy_reports
 }
 
-# ── service files ──
+# ── handing over to the agent ──
 
-# agent_has SERVICE: only this host's agent registers with its host token.
-agent_has() { list_instances as_admin "$1" | select_authored "$name" | grep . || fail "it is not registered"; }
-
-# Prints the ID of the agent's instance that corresponds to the copy, or fails.
-find_heir() { # SERVICE COPY_AS_JSON
-    list_instances as_admin "$1" | jq -s --argjson copy "$2" 'map(select(.port == $copy.port))
-        | map(select(.address == $copy.address))[], map(select(.source == $copy.source))[]' |
-        select_authored "$name" | awk 'NR == 1 { print $3 }' | grep .
+# Prints SERVICE ID HEIR KIND for each copy that is left.
+#   HEIR  the ID of the agent's instance that replaces it; else "?" if the agent has yet to read its file, or "-"
+#   KIND  `file` for a service file's instance; else `leased`, or `plain` if it has nothing to pass on
+list_copies() {
+    as_admin ls --json --overrides >"$tmp/overrides.json"
+    as_admin export --min-instances 0 | jq -r --rawfile wanted "$own_instances" --arg own ":host-$name" \
+        --slurpfile overrides "$tmp/overrides.json" '
+        def is_own: .author // "" | contains($own);
+        def has_override: .id | ascii_downcase | gsub("_"; "-") | IN($overrides[0][].id);
+        def has_state: .draining or has_override or (.checks // [] | any(startswith("ttl")));
+        ($wanted | split("\n")) as $wanted | (.services | map(select(is_own))) as $own
+        | .services[] | select(("\(.name) \(.id)" | IN($wanted[])) and (is_own | not)) | . as $copy
+        | ($own | map(select(.name == $copy.name and .port == $copy.port))
+            | map(select(.address == $copy.address)) + map(select(.source == $copy.source))) as $heirs
+        | (if .lease | not then "file" elif has_state then "leased" else "plain" end) as $kind
+        | (if $kind == "file" and ($own | all(.name != $copy.name)) then "?" else "-" end) as $none
+        | "\(.name) \(.id) \($heirs[0].id // $none) \($kind)"'
 }
 
-# Gives the agent's instance, which has another ID, the drain, the overrides and the reports of the copy.
-pass_on() { # SERVICE ID, with the instance's JSON as the third argument
-    local heir options
-    heir=$(find_heir "$1" "$3") || :
-    if [ -z "$heir" ]; then
-        say "warning: the agent has no instance of $1 at the address of $2; any drain or override of that has ended"
-        return
-    fi
-    if jq -e .draining <<<"$3" >/dev/null; then
-        quietly as_admin drain -- "$1" "$heir"
+# Gives the agent's instance the drain, the overrides and the reports of the copy.
+pass_on() { # SERVICE ID HEIR
+    local copy options
+    copy=$(list_instances as_admin "$1" | jq -c --arg id "$2" 'select(.id == $id)')
+    if jq -e .draining <<<"$copy" >/dev/null; then
+        quietly as_admin drain -- "$1" "$3"
     fi
     options=$(as_admin ls --json --overrides | jq -r --arg service "$1" --arg id "$2" '
         def folded: ascii_downcase | gsub("_"; "-");
@@ -188,35 +193,49 @@ pass_on() { # SERVICE ID, with the instance's JSON as the third argument
         | (.weight | numbers | "--weight=\(.)"), (.priority | numbers | "--priority=\(.)")')
     if [ -n "$options" ]; then
         # shellcheck disable=SC2086 # The options contain no spaces.
-        quietly as_admin set $options -- "$1" "$heir"
+        quietly as_admin set $options -- "$1" "$3"
         quietly as_admin set --reset -- "$1" "$2"
     fi
     # The agent has newer results of its own checks.
-    jq --arg heir "$heir" '.id = $heir | (.checks[] | select(.check | startswith("agent:")) | .status) = null' <<<"$3" |
+    jq --arg heir "$3" '.id = $heir | (.checks[] | select(.check | startswith("agent:")) | .status) = null' <<<"$copy" |
         print_reports | send_reports as_admin
 }
 
-find_copy() { # SERVICE ID
-    list_instances as_admin "$1" | jq -c --arg id "$2" --arg own ":host-$name" '
-        select(.id == $id and (.author // "" | contains($own) | not))'
+# Takes lines of list_copies. What is passed on comes first, because a drained instance's heir is served until then.
+replace_copies() {
+    local service id heir kind
+    while read -r service id heir kind; do
+        if [ "$kind" = plain ]; then
+            continue
+        elif [ "$heir" = - ]; then
+            say "warning: the agent has no instance of $service like $id; any drain or override of that has ended"
+        else
+            pass_on "$service" "$id" "$heir" </dev/null
+        fi
+    done <<<"$1"
+    cut -d ' ' -f 1,2 <<<"$1" | deregister_all || fail "cannot remove the copies of the instances; repeat init"
 }
 
-# The copies keep DNS complete until the agent has taken over. A container may have stopped meanwhile.
-drop_file_instances() {
-    local service id copy
-    while read -r service id; do
-        copy=$(find_copy "$service" "$id")
-        [ -n "$copy" ] || continue
-        if jq -e '.lease_ms == 0' <<<"$copy" >/dev/null; then
-            retry 30 "hand $service to the agent; see journalctl -u rollcall-agent, and repeat init" agent_has "$service"
+# The copies keep DNS complete until the agent has taken over. A container may have stopped meanwhile, so the wait for
+# a heir ends 5 s after the latest one.
+hand_over_instances() {
+    local copies replaced awaited latest=$SECONDS
+    while :; do
+        copies=$(list_copies)
+        replaced=$(awk '$3 ~ /^[^?-]/' <<<"$copies")
+        awaited=$(awk '$3 == "?" { print $1 }' <<<"$copies" | sort -u | xargs)
+        if [ -z "$copies" ]; then
+            break
+        elif [ -n "$replaced" ]; then
+            replace_copies "$replaced"
+            latest=$SECONDS
+        elif [ -z "$awaited" ] && [ $SECONDS -ge $((latest + 5)) ]; then
+            replace_copies "$copies"
+        elif [ $SECONDS -ge $((latest + 30)) ]; then
+            fail "cannot hand $awaited to the agent; see journalctl -u rollcall-agent, and repeat init"
         else
-            (retry 5 "find the agent's instance" find_heir "$service" "$copy") 2>/dev/null || :
+            sleep 0.2
         fi
-        copy=$(find_copy "$service" "$id") # The agent may have registered the same ID.
-        if [ -n "$copy" ]; then
-            pass_on "$service" "$id" "$copy"
-            quietly as_admin deregister -- "$service" "$id"
-        fi
-    done <"$file_instances"
-    rm "$file_instances"
+    done
+    rm "$own_instances"
 }

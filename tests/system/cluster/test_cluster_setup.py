@@ -84,9 +84,9 @@ def author_of(server, service):
 
 
 def watch_name(host, service):
-    """Records the number of addresses five times a second, unless the server is restarting."""
+    """Records the number of addresses five times a second, except for the failures during a restart."""
     host.run(f"""setsid bash -c 'while sleep 0.2; do dig +tries=1 @127.0.0.1 {service}.service.local |
-        grep -o "ANSWER: [0-9]*"; done' </dev/null &>/run/lookups &""")
+        grep -A 1 -E "status: (NOERROR|NXDOMAIN)" | grep -o "ANSWER: [0-9]*"; done' </dev/null &>/run/lookups &""")
     wait_until(lambda: host.path("/run/lookups").read_text())
     return lambda: set(re.findall(r"\d+", host.path("/run/lookups").read_text()))
 
@@ -149,6 +149,19 @@ def test_a_standalone_server_gains_a_second_host_with_two_commands(boot):
 
     a.run("rollcall cluster leave --yes; systemctl is-enabled rollcall-agent; systemctl is-active rollcall-agent")
     app.run("rollcall cluster leave; ! systemctl is-active rollcall-agent")
+
+
+def test_init_hands_over_many_instances_before_their_leases_end(boot):
+    [a] = boot("a")
+    start_standalone_server(a, is_on_network=False)
+    services = [{"name": f"s{n}", "port": 80} for n in range(150)]
+    a.path("/run/own/many.json").write_text(json.dumps({"services": services}))
+    wait_until(lambda: author_of(a, "s149"))
+    a.run("rollcall drain s99 127.0.0.1:80; rollcall cluster init")
+    instances = json.loads(a.run("rollcall export").stdout)["services"]
+    assert len(instances) == 151 and {instance["address"] for instance in instances} == {a.address}
+    assert [instance["name"] for instance in instances if instance.get("draining")] == ["s99"]
+    assert "event=expired" not in a.log("rollcalld")
 
 
 def test_init_names_the_hosts_that_lose_access(boot):
