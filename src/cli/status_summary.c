@@ -15,6 +15,7 @@
 #include "base/text/utf8.h"
 #include "cli/cluster_status.h"
 #include "client/cmdline/screen.h"
+#include "model/spec/spec.h"
 
 #define COLUMNS        80
 #define LABEL_WIDTH    11
@@ -133,33 +134,52 @@ static void write_listener(struct summary *s, const char *label, const char *fie
 
 /* ── the registry ── */
 
-static int64_t count_healthy(const struct reply *service)
+enum health { HEALTHY, PARTLY_HEALTHY, NOT_HEALTHY, N_HEALTHS };
+
+/* Returns the health that the service's worst alert implies. A missing primary, for example, shows only there. */
+static enum health health_by_alerts(const struct reply *alerts, const char *service)
+{
+    enum health worst = HEALTHY;
+    for (size_t i = 0; i < alerts->n; i++) {
+        if (!label_equal(reply_field_text(&alerts->items[i], "service", ""), service))
+            continue;
+        if (strcmp(reply_field_text(&alerts->items[i], "severity", ""), "critical") == 0)
+            return NOT_HEALTHY;
+        worst = PARTLY_HEALTHY;
+    }
+    return worst;
+}
+
+/* Judges an item of LIST. A passing instance is missing from DNS if its host name has no address. */
+static enum health health_by_instances(const struct reply *service)
 {
     const struct reply *states = reply_field_list(service, "states");
-    return reply_field_number(states, "passing", 0) + reply_field_number(states, "warning", 0);
+    int64_t n_passing = reply_field_number(states, "passing", 0);
+    bool has_working = n_passing > 0 || reply_field_number(states, "warning", 0) > 0;
+    if (!has_working || reply_field_number(service, "served", 0) == 0)
+        return NOT_HEALTHY;
+    bool has_doubts = reply_field(service, "unresolved") != NULL || reply_field(service, "silent") != NULL;
+    return has_doubts || n_passing < reply_field_number(service, "registered", 0) ? PARTLY_HEALTHY : HEALTHY;
 }
 
 /* Counts the services that `rollcall ls` lists by health, and the others as hidden from this client. */
 static void write_services(struct summary *s)
 {
-    uint64_t n_healthy = 0, n_partly = 0, n_unhealthy = s->vanished.n;
+    uint64_t n[N_HEALTHS] = {[NOT_HEALTHY] = s->vanished.n};
     for (size_t i = 0; i < s->services.n; i++) {
         const struct reply *service = &s->services.items[i];
-        if (count_healthy(service) == 0)
-            n_unhealthy++;
-        else if (count_healthy(service) < reply_field_number(service, "registered", 0))
-            n_partly++;
-        else
-            n_healthy++;
+        enum health by_alerts = health_by_alerts(&s->alerts, reply_field_text(service, "name", "?"));
+        enum health by_instances = health_by_instances(service);
+        n[MAX(by_alerts, by_instances)]++;
     }
     uint64_t n_known = server_info_number(s->info, "services");
     uint64_t n_hidden = n_known > s->services.n ? n_known - s->services.n : 0;
     const char *separator = ": ";
     begin_line(s, "services");
-    buf_printf(&s->line, "%" PRIu64, n_healthy + n_partly + n_unhealthy + n_hidden);
-    put_count(s, &separator, n_healthy, "healthy");
-    put_count(s, &separator, n_partly, "partly healthy");
-    put_count(s, &separator, n_unhealthy, "not healthy");
+    buf_printf(&s->line, "%" PRIu64, s->services.n + s->vanished.n + n_hidden);
+    put_count(s, &separator, n[HEALTHY], "healthy");
+    put_count(s, &separator, n[PARTLY_HEALTHY], "partly healthy");
+    put_count(s, &separator, n[NOT_HEALTHY], "not healthy");
     put_count(s, &separator, n_hidden, "not readable");
     end_line(s);
 }

@@ -22,19 +22,29 @@ def register(c, service, *statuses, output="disk full"):
 def test_summary_of_a_standalone_server(server):
     s = server(config="[service planned]\nttl = 1s\n")
     assert "\nalerts     none\n" in summary(s)
-    register(s, "api", "PASSING", "WARNING")
+    register(s, "api", "PASSING")
+    register(s, "cart", "WARNING")
     register(s, "web", "PASSING", "CRITICAL")
     s.call("REGISTER", "db", "10.0.0.1", 80, "ID", "main")
     s.call("DEREGISTER", "db", "main", "CRASHED")
     text = summary(s)
     assert re.match(r"server +\S+ \(from .*\)\nversion +\d\S+, up \d+s\nmode +standalone, store: ", text)
     assert f"\ndns        {s.ready['dns'][0]}" in text and f"\nregistry   {s.ready['registry'][0]}" in text
-    assert ("services   4: 1 healthy, 1 partly healthy, 2 not healthy\n"
+    assert ("services   5: 1 healthy, 2 partly healthy, 2 not healthy\n"
             "instances  4: 2 passing, 1 critical, 1 warning\n"
             "alerts     3 active\n"
             "           service_down db: main has crashed\n") in text
     assert "critical web/i1: ttl 1h: disk full\n" in text and "`rollcall status all`" in text
     assert s.cli("status", "all").stdout.startswith("Connection\nservers ")
+
+
+def test_passing_instances_do_not_make_every_service_healthy(server):
+    s = server()
+    s.call("REGISTER", "unresolved", "db.example.invalid", 5432)
+    s.call("REGISTER", "db", "10.0.0.5", 5432, "ID", "a", "CHECK", "ttl 1h tag=primary")
+    s.call("REPORT", "db", "a", "PASSING")
+    s.call("REPORT", "db", "a", "CRITICAL")
+    assert "services   2: 2 not healthy\n" in summary(s)
 
 
 def test_summary_fits_the_screen_when_much_is_wrong(server, tmp_path):
