@@ -394,21 +394,20 @@ static int password_read(const char *path, char out[PASSWORD_MAX], struct err *e
     return err_set(e, ERR_BADARG, "cannot read the token file %s: %s", path, reason);
 }
 
-/* Sends AUTH with the password from the password file. Returns 0, ERR_UNAVAILABLE from a node that has not loaded its
+/* Sends AUTH with the password from the file `path`. Returns 0, ERR_UNAVAILABLE from a node that has not loaded its
  * tokens, ERR_NOAUTH for any other error reply, or the error of reading the file or of the request. */
-static int authenticate(struct client *c, struct err *e)
+static int authenticate(struct client *c, const char *path, struct err *e)
 {
     char password[PASSWORD_MAX];
     struct reply r;
-    int rc = password_read(c->options->password_file, password, e);
+    int rc = password_read(path, password, e);
     if (rc == 0)
         rc = client_call(c, (const char *const[]){"AUTH", password}, 2, &r, e);
     if (rc != 0)
         return rc;
     bool is_unneeded = c->options->has_local_token && reply_is_error(&r, "BADARG"); /* The server is open again. */
     if (r.type == REPLY_ERROR && !is_unneeded)
-        rc = err_set(e, reply_is_unavailable(&r) ? ERR_UNAVAILABLE : ERR_NOAUTH, "%s (token file %s)", r.text,
-                     c->options->password_file);
+        rc = err_set(e, reply_is_unavailable(&r) ? ERR_UNAVAILABLE : ERR_NOAUTH, "%s (token file %s)", r.text, path);
     reply_fini(&r);
     return rc;
 }
@@ -559,7 +558,7 @@ bool client_may_use(struct client *c, enum feature feature)
 static int greet(struct client *c, struct err *e)
 {
     if (c->options->password_file != NULL) {
-        int rc = authenticate(c, e);
+        int rc = authenticate(c, c->options->password_file, e);
         if (rc != 0)
             return rc;
     }
