@@ -67,12 +67,13 @@ bench-http: rollcalld $(bench_tools)
 	$(srcdir)/tests/lib/peers "$(PEERS)" consul
 	ROLLCALL_TEST_PEERS="$(PEERS)" $(bench_run) web
 
-# Compares this tree with release 1.0.0, which is built in BASELINE with the same CFLAGS unless it is already there.
+# Compares this tree with an earlier release, which is built in BASELINE with the same CFLAGS unless it is already there.
 BASELINE = $(abs_builddir)/baseline
+BASELINE_RELEASE = 1.1.0
 .PHONY: bench-release
 bench-release: rollcalld $(bench_tools)
 	$(srcdir)/tests/lib/old_release "$(BASELINE)" "$(CFLAGS)"
-	$(bench_run) --baseline "$(BASELINE)" paths release
+	$(bench_run) --baseline "$(BASELINE)/$(BASELINE_RELEASE)" paths release
 
 .PHONY: bench-migration
 bench-migration: rollcalld

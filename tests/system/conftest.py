@@ -48,7 +48,7 @@ OPT_IN_MARKERS = {
 }
 
 # ROLLCALL_TESTS=core leaves out the tests that have one of these markers, directories or fixtures.
-NOT_CORE = {"third_party", "extended", "cluster", "sync", "old_release"}
+NOT_CORE = {"third_party", "extended", "cluster", "sync", "old_releases"}
 
 internal_errors = []
 
@@ -114,7 +114,7 @@ def is_selected(config, item):
     traits = {item.path.parent.name, *item.fixturenames, *(marker.name for marker in item.iter_markers())}
     if os.environ.get("ROLLCALL_TESTS") == "core" and traits & NOT_CORE:
         return False
-    if "old_release" in traits and os.environ.get("ROLLCALL_TEST_OLD_RELEASE") == "none":
+    if "old_releases" in traits and os.environ.get("ROLLCALL_TEST_OLD_RELEASE") == "none":
         return False
     if "no_sanitizer" in traits and has_sanitizer():
         return False
@@ -189,8 +189,8 @@ def public_program(monkeypatch):
 
 
 @pytest.fixture
-def old_release():
-    """The directory with the programs of 1.0.0. The value "none" of the variable deselects the tests that use it."""
+def old_releases():
+    """The directory of tests/lib/old_release. The value "none" of the variable deselects the tests that use it."""
     directory = os.environ.get("ROLLCALL_TEST_OLD_RELEASE")
     if not directory:
         pytest.skip("ROLLCALL_TEST_OLD_RELEASE is not set; run make check-compatibility")
@@ -198,9 +198,15 @@ def old_release():
 
 
 @pytest.fixture
-def release_1_1(old_release):
+def release_1_0(old_releases):
+    """The directory with the programs of 1.0.0."""
+    return os.path.join(old_releases, "1.0.0")
+
+
+@pytest.fixture
+def release_1_1(old_releases):
     """The directory with the programs of 1.1.0."""
-    return os.path.join(old_release, "1.1.0")
+    return os.path.join(old_releases, "1.1.0")
 
 
 @pytest.fixture

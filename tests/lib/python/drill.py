@@ -17,7 +17,7 @@ import cluster_faults
 import drill_judge
 from drill_site import NAMES, Site
 from drill_steps import CLUSTER_FAULTS, FAULTS, ORDINARY, STANDALONE_FAULTS, UNEVENTFUL, standalone
-from drill_upgrade import UPGRADES, upgrade
+from drill_upgrade import UPGRADES, make_old_site, upgrade
 
 STEPS = {**{step.__name__: step for step in (standalone, *ORDINARY, *FAULTS, *CLUSTER_FAULTS, *STANDALONE_FAULTS)},
          **dict.fromkeys(UPGRADES, upgrade)}
@@ -76,9 +76,9 @@ def report(seed, plan, starts, error, record):
 def make_site(directory, seed, first_step):
     if first_step == standalone.__name__:
         return Site(directory, random.Random(seed), n_servers=1)
-    if first_step not in UPGRADES:
-        return Site(directory, random.Random(seed))
-    return Site(directory, random.Random(seed), UPGRADES[first_step], os.environ["ROLLCALL_TEST_OLD_RELEASE"])
+    if first_step in UPGRADES:
+        return make_old_site(directory, random.Random(seed), first_step)
+    return Site(directory, random.Random(seed))
 
 
 def run_schedule(seed, plan, keep):

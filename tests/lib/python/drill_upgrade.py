@@ -1,10 +1,10 @@
-"""The drill's upgrades. A schedule that begins with one of these steps starts on the programs of release 1.0.0, which
-are in ROLLCALL_TEST_OLD_RELEASE. Any other step may follow."""
+"""The drill's upgrades. A schedule that begins with one of these steps starts on the programs of an earlier release,
+which are in ROLLCALL_TEST_OLD_RELEASE. Any other step may follow."""
 
 import json
 import os
 
-from drill_site import SERVICES
+from drill_site import SERVICES, Site
 from drill_steps import deploy, redeploy, restart_agent_of
 
 
@@ -67,15 +67,29 @@ def upgrade_application_host(site, host, programs):
     restart_agent_of(site, host)
 
 
+def upgrade_resolver(site, programs):
+    """The package restarts the local resolver. Its configuration and resolv.conf stay as 1.1 wrote them. That
+    set-up has no socket that outlasts the process, so a query in flight is repeated after 1 s."""
+    site.note("the client's resolver is upgraded")
+    server = site.observer.resolver.server
+    server.use_programs(programs)
+    with site.client_host:
+        server.restart()
+
+
 def upgrade(site):
-    """One host is upgraded too early, so that both releases of the agent meet both releases of the server."""
+    """One host is upgraded too early, so that both releases of the agent meet both releases of the server. The client's
+    resolver follows the first server, so in a cluster it meets both too."""
     programs = os.path.dirname(os.environ["ROLLCALLD"])
     decisions = Decisions(site)
     early, *others = site.rng.sample(site.applications, len(site.applications))
     upgrade_application_host(site, early, programs)
-    for node in site.rng.sample(site.nodes, len(site.nodes)):
+    nodes = site.rng.sample(site.nodes, len(site.nodes))
+    for node in nodes:
         upgrade_server(site, node, programs)
         deploy(site)
+        if site.has_resolver_of_1_1 and node is nodes[0]:
+            upgrade_resolver(site, programs)
         site.settle()
         decisions.verify()
     for host in others:
@@ -88,5 +102,16 @@ def upgrade(site):
     decisions.end_drain()
 
 
-# The name of each step, and the number of servers that it starts with.
-UPGRADES = {"upgrade_standalone": 1, "upgrade_cluster": 3}
+# The name of each step, with the number of servers and the release that it starts with.
+UPGRADES = {
+    "upgrade_standalone_from_1_0": (1, "1.0.0"),
+    "upgrade_cluster_from_1_0": (3, "1.0.0"),
+    "upgrade_standalone_from_1_1": (1, "1.1.0"),
+    "upgrade_cluster_from_1_1": (3, "1.1.0"),
+}
+
+
+def make_old_site(directory, rng, step):
+    n_servers, release = UPGRADES[step]
+    programs = os.path.join(os.environ["ROLLCALL_TEST_OLD_RELEASE"], release)
+    return Site(directory, rng, n_servers, programs, has_resolver_of_1_1=release == "1.1.0")

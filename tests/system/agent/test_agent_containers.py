@@ -749,9 +749,9 @@ def test_random_events_converge(server, start_agent, flavor):
 
 
 @pytest.mark.parametrize("old_part", ["server", "first agent", "second agent", "both agents"])
-def test_own_drain_ends_with_release_1_0(server, start_agent, old_release, old_part):
+def test_own_drain_ends_with_release_1_0(server, start_agent, release_1_0, old_part):
     def programs(*parts):
-        return old_release if old_part in parts else None
+        return release_1_0 if old_part in parts else None
 
     s = server(programs=programs("server"))
     with FakeEngine(s.path("engine.sock"), "docker-1.52") as engine:

@@ -203,8 +203,8 @@ def test_export_without_static_records_warns(server):
     assert "10.0.0.1" in done.stdout and 'static records: BADARG this server has no domain "other.test"' in done.stderr
 
 
-def test_server_of_the_old_release_is_exported_with_a_warning(server, old_release):
-    s = server(programs=old_release)
+def test_server_of_the_old_release_is_exported_with_a_warning(server, release_1_0):
+    s = server(programs=release_1_0)
     s.client = os.environ["ROLLCALL"]
     primary_and_standby(s)
     done = s.cli("export", "--format", "zone")

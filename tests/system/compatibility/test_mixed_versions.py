@@ -1,4 +1,4 @@
-"""Nodes and clients of 1.0.0 work with today's; see docs/compatibility.md. tests/lib/old_release builds 1.0.0."""
+"""Nodes and clients of earlier releases work with today's; see docs/compatibility.md and tests/lib/old_release."""
 
 import contextlib
 import json
@@ -24,9 +24,9 @@ STEADY, CHANGING = "127.0.0.2", "127.0.0.3"  # The first stays healthy, so that 
 
 
 @pytest.fixture
-def programs(old_release):
+def programs(release_1_0):
     """The directory with the programs of each release."""
-    return {"old": old_release, "new": os.path.dirname(os.environ["ROLLCALLD"])}
+    return {"old": release_1_0, "new": os.path.dirname(os.environ["ROLLCALLD"])}
 
 
 @pytest.fixture

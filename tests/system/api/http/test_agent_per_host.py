@@ -176,8 +176,8 @@ def test_containers_of_two_nodes_have_the_same_address(cluster):
         assert c.stop() == []
 
 
-def test_instances_of_an_earlier_release_keep_working(server, old_release):
-    s = server(programs=old_release, config="", options={"store.type": "sqlite", "store.path": "{directory}/store.db"})
+def test_instances_of_an_earlier_release_keep_working(server, release_1_0):
+    s = server(programs=release_1_0, config="", options={"store.type": "sqlite", "store.path": "{directory}/store.db"})
     call = caller(s)
     for n in ADDRESSES:
         register(call, n, ID=f"web:{n}")
