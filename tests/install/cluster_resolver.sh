@@ -178,29 +178,70 @@ part_single() {
     destroy d
 }
 
-# Needs the packages of release 1.0 in OLD_DEBS.
+# Replaces the packages of d with those in OLD_DEBS.
+install_old() { succeeds on d sh -ec 'dpkg --purge rollcall-client rollcall-server-core; dpkg -i /srv/old/*.deb'; }
+
 part_upgrade() {
-    for owner in static resolvconf network-manager systemd-resolved; do
-        heading "upgrade a host of release 1.0 with $owner"
-        boot_with $owner
-        succeeds on d sh -ec 'dpkg --purge rollcall-client rollcall-server-core; dpkg -i /srv/old/*.deb
-            rollcall register own 10.0.0.4 80 --ttl 1h'
-        join_d
-        on d cat /etc/resolv.conf >"$work/resolv.conf"
-        succeeds on d sh -c "$apt install /srv/rollcall-*.deb"
-        succeeds prints 10.0.0.4 on d dig @127.0.0.1 +short own.service.local
-        succeeds on d sh -c '[ /proc/$(systemctl show -P MainPID rollcalld)/exe -ef /usr/sbin/rollcalld ]'
-        succeeds on d sh -c 'sed -i s/10.0.0.3/10.0.0.9/ $(grep -rls "^# Written by rollcall cl" /etc/resolv.conf \
-            /etc/NetworkManager /etc/systemd/resolved.conf.d /etc/rollcall/cluster)'
-        refresh d
-        fails prints . on d grep -rl 10.0.0.9 /etc
-        on d cat /etc/resolv.conf | succeeds cmp - "$work/resolv.conf"
-        succeeds on d rollcall resolver enable
-        succeeds on d sh -c "$apt purge rollcall-server"
-        resolves_all $gateway
-        succeeds on d systemctl is-active rollcall-resolver
-        succeeds on d rollcall cluster leave
-        has_own_resolver $gateway
-        discard_d
+    release=$(on a sh -c 'dpkg-deb --field /srv/old/rollcall-client_*.deb Version' | cut -d . -f 1,2 | tr . _)
+    for owner in static dhclient resolvconf network-manager systemd-resolved; do
+        "upgrade_from_$release" $owner
     done
+}
+
+# No lookup may fail while the packages are upgraded, or while the resolver is set up again as the guide says.
+upgrade_from_1_1() { # OWNER
+    heading "upgrade a host of release 1.1 with $1"
+    boot_with "$1"
+    install_old
+    succeeds on d dpkg --purge rollcall-server
+    join_d
+    on d cat /etc/resolv.conf >"$work/resolv.conf"
+    look_up_on_d
+    succeeds on d sh -c "$apt install /srv/rollcall-client_*.deb /srv/rollcall-server-core_*.deb"
+    succeeds on d sh -c '[ /proc/$(systemctl show -P MainPID rollcall-resolver)/exe -ef /usr/sbin/rollcalld ]'
+    refresh d
+    on d cat /etc/resolv.conf | succeeds cmp - "$work/resolv.conf"
+    fails on d cat /srv/failures
+
+    reboot_d "$1"
+    eventually resolves d www.example.com $gateway
+    look_up_on_d
+    succeeds on d rollcall resolver enable
+    resolves_all $gateway
+    resolves_in_container $gateway
+    fails on d cat /srv/failures
+    succeeds on d rollcall cluster leave
+    has_own_resolver $gateway
+    discard_d
+}
+
+# Records each lookup that fails from now on.
+look_up_on_d() {
+    succeeds on d systemd-run --collect --unit queries sh -c 'while sleep 0.05; do
+        for name in web.service.local www.example.com; do
+            getent ahostsv4 $name >/dev/null || echo "$(date +%T) $name" >>/srv/failures; done; done'
+}
+
+upgrade_from_1_0() { # OWNER
+    heading "upgrade a host of release 1.0 with $1"
+    boot_with "$1"
+    install_old
+    succeeds on d rollcall register own 10.0.0.4 80 --ttl 1h
+    join_d
+    on d cat /etc/resolv.conf >"$work/resolv.conf"
+    succeeds on d sh -c "$apt install /srv/rollcall-*.deb"
+    succeeds prints 10.0.0.4 on d dig @127.0.0.1 +short own.service.local
+    succeeds on d sh -c '[ /proc/$(systemctl show -P MainPID rollcalld)/exe -ef /usr/sbin/rollcalld ]'
+    succeeds on d sh -c 'sed -i s/10.0.0.3/10.0.0.9/ $(grep -rls "^# Written by rollcall cl" /etc/resolv.conf \
+        /etc/NetworkManager /etc/systemd/resolved.conf.d /etc/rollcall/cluster)'
+    refresh d
+    fails prints . on d grep -rl 10.0.0.9 /etc
+    on d cat /etc/resolv.conf | succeeds cmp - "$work/resolv.conf"
+    succeeds on d rollcall resolver enable
+    succeeds on d sh -c "$apt purge rollcall-server"
+    resolves_all $gateway
+    succeeds on d systemctl is-active rollcall-resolver
+    succeeds on d rollcall cluster leave
+    has_own_resolver $gateway
+    discard_d
 }
