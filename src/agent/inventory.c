@@ -172,7 +172,6 @@ struct health *inventory_scheduler(const struct inventory *v)
 struct source *inventory_add_source(struct inventory *inventory)
 {
     struct source *s = xcalloc(1, sizeof(*s));
-    xmap_init(&s->groups);
     s->inventory = inventory;
     list_push(&inventory->sources, &s->link);
     return s;
@@ -431,7 +430,6 @@ struct inventory *inventory_new(const struct inventory_options *o, uint64_t now_
     CSTR_COPY(v->host.node, is_usable ? o->host_name : "localhost");
     list_init(&v->sources);
     effects_init(&v->effects);
-    xmap_init(&v->instances);
     xcheck_code(registry_new(&limits, &(struct service_policy){.ttl_s = 1}, 0, o->seed, now_ms, &v->registry));
     xcheck_code(health_new(PROBES_MAX, o->seed, now_ms, &v->health));
     return v;

@@ -5,12 +5,11 @@
 #include "base/hash.h"
 #include "base/minmax.h"
 
-int fair_init(struct fair_queue *q, uint32_t limit, uint64_t seed)
+void fair_init(struct fair_queue *q, uint32_t limit, uint64_t seed)
 {
     *q = (struct fair_queue){.seed = seed, .limit = limit};
     list_init(&q->root.waiting);
     list_init(&q->root.children);
-    return map_init(&q->shares);
 }
 
 void fair_fini(struct fair_queue *q)

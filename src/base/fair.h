@@ -36,7 +36,7 @@ struct fair_queue {
     uint32_t limit; /* number of slots; the owner may change it at any time */
 };
 
-int fair_init(struct fair_queue *q, uint32_t limit, uint64_t seed) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
+void fair_init(struct fair_queue *q, uint32_t limit, uint64_t seed);
 void fair_fini(struct fair_queue *q);                                          /* Frees all shares. */
 /* Returns a reference to a service's share, or NULL if out of memory. `token` is NULL for administrators. */
 struct fair_share *fair_get(struct fair_queue *q, const char *token, const char *service);

@@ -13,39 +13,29 @@
 
 #include <stdbool.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "base/must.h"
 
-#define MAP_BUCKETS_MIN 16
-
-/* Returns the largest power of two that is not greater than n. */
-static size_t floor_pow2(size_t n)
+static size_t count_buckets(const struct map *m)
 {
-    return (size_t)1 << (63 - __builtin_clzll(n));
+    return m->buckets != NULL ? m->n_buckets : MAP_INITIAL_BUCKETS;
 }
 
 /* Returns the bucket of a hash under linear hashing. A bucket that does not exist yet maps to the one that it will be
  * split from. */
 static size_t index_of(const struct map *m, uint64_t hash)
 {
-    size_t half = floor_pow2(m->n_buckets);
-    size_t i = hash & (2 * half - 1);
-    return i < m->n_buckets ? i : i - half;
+    if (m->buckets == NULL)
+        return hash % MAP_INITIAL_BUCKETS;
+    size_t i = hash & (2 * m->half - 1);
+    return i - (i >= m->n_buckets) * m->half; /* A branch on the hash would often be mispredicted. */
 }
 
 static struct map_node **bucket_of(const struct map *m, uint64_t hash)
 {
-    return &m->buckets[index_of(m, hash)];
-}
-
-int map_init(struct map *m)
-{
-    struct map_node **buckets = calloc(MAP_BUCKETS_MIN, sizeof(struct map_node *));
-    *m = (struct map){.buckets = buckets};
-    if (buckets == NULL)
-        return ERR_NOMEM;
-    m->n_buckets = MAP_BUCKETS_MIN;
-    return 0;
+    struct map_node **all = m->buckets != NULL ? m->buckets : (struct map_node **)(uintptr_t)m->initial;
+    return &all[index_of(m, hash)];
 }
 
 void map_fini(struct map *m)
@@ -84,12 +74,16 @@ struct map_node *map_next(const struct map_node *n)
  * false if out of memory. */
 static bool reserve_bucket(struct map *m)
 {
-    if (m->n_buckets != floor_pow2(m->n_buckets))
+    if (m->n_buckets != m->half)
         return true;
-    struct map_node **bigger = realloc(m->buckets, 2 * m->n_buckets * sizeof(struct map_node *));
+    size_t n = count_buckets(m);
+    struct map_node **bigger = realloc(m->buckets, 2 * n * sizeof(struct map_node *));
     if (bigger == NULL)
         return false;
+    if (m->buckets == NULL)
+        memcpy(bigger, m->initial, sizeof(m->initial));
     m->buckets = bigger;
+    m->n_buckets = m->half = n;
     return true;
 }
 
@@ -99,7 +93,9 @@ static void grow(struct map *m)
     if (!reserve_bucket(m))
         return;
     size_t added = m->n_buckets++;
-    size_t from = added - floor_pow2(added);
+    size_t from = added - m->half;
+    if (m->n_buckets == 2 * m->half)
+        m->half = m->n_buckets;
     struct map_node **old_tail = &m->buckets[from];
     struct map_node **new_tail = &m->buckets[added];
     for (struct map_node *n = m->buckets[from]; n != NULL; n = n->next) {
@@ -117,7 +113,7 @@ static void grow(struct map *m)
 
 void map_insert(struct map *m, struct map_node *n, uint64_t hash)
 {
-    if (m->len >= m->n_buckets)
+    if (m->len >= count_buckets(m))
         grow(m);
     struct map_node **head = bucket_of(m, hash);
     n->hash = hash;
@@ -145,8 +141,8 @@ struct map_node *map_each(const struct map *m, const struct map_node *after)
             return after->next;
         i = index_of(m, after->hash) + 1;
     }
-    for (; i < m->n_buckets; i++)
-        if (m->buckets[i] != NULL)
-            return m->buckets[i];
+    for (; i < count_buckets(m); i++)
+        if (*bucket_of(m, i) != NULL)
+            return *bucket_of(m, i);
     return NULL;
 }

@@ -3,18 +3,18 @@
  *
  *     struct user { struct map_node node; char name[16]; };
  *     uint64_t h = hash_text(name, key);
- *     for (struct map_node *n = map_first(&m, h); n != NULL; n = map_next(n))
- *         if (strcmp(CONTAINER_OF(n, struct user, node)->name, name) == 0) ...
+ *     MAP_FOR_EACH_HASH (struct user, other, &m, node, h)
+ *         if (strcmp(other->name, name) == 0) ...
  *     map_insert(&m, &user->node, h);
  *
- * If there is no memory to grow, the map keeps working with longer chains. */
+ * A zeroed map is empty. If there is no memory to grow, the map keeps working with longer chains. */
 #ifndef BASE_MAP_H
 #define BASE_MAP_H
 
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/err.h"
+#define MAP_INITIAL_BUCKETS 16
 
 struct map_node {
     struct map_node *next;
@@ -22,13 +22,13 @@ struct map_node {
 };
 
 struct map {
-    struct map_node **buckets;
-    size_t n_buckets;
     size_t len;
+    struct map_node **buckets; /* NULL until the map outgrows `initial`. */
+    size_t n_buckets, half;    /* The length of `buckets`, and the largest power of two that is not greater. */
+    struct map_node *initial[MAP_INITIAL_BUCKETS];
 };
 
-int map_init(struct map *m) MUST_CHECK; /* On ERR_NOMEM the map is zeroed, and map_each is still safe. */
-/* Frees only the buckets. The caller owns the entries. */
+/* Frees only the buckets, and leaves the map empty. The caller owns the entries. */
 void map_fini(struct map *m);
 /* Returns the first entry with exactly this hash, or NULL. */
 struct map_node *map_first(const struct map *m, uint64_t hash);

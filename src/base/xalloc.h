@@ -11,7 +11,6 @@
 
 #include "base/buf.h"
 #include "base/err.h"
-#include "base/map.h"
 
 /* Prints "PROGRAM: out of memory" to stderr and exits. Like a crash, it flushes no stream and undoes nothing. */
 _Noreturn void exit_out_of_memory(void);
@@ -28,7 +27,6 @@ void *xcalloc(size_t n, size_t size) MUST_CHECK;
 void *xrealloc(void *p, size_t size) MUST_CHECK;
 char *xstrdup(const char *s) MUST_CHECK;
 char *xasprintf(const char *fmt, ...) PRINTF_LIKE(1, 2) MUST_CHECK; /* Returns the formatted string. */
-void xmap_init(struct map *m);
 
 /* Exits if an append to `b` has failed. The buffer must have no limit, so that only a lack of memory can be the cause.
  * Call it before the contents are used. */

@@ -520,7 +520,7 @@ void lone_node_init(struct lone_node *n)
                                           .imbalance = 100,
                                           .seed = 1};
     must(buf_reserve(&n->trace.out, LONE_OUTPUT_MAX) != NULL);
-    must(kv_init(&n->records) == 0);
+    kv_init(&n->records);
     scripted_etcd_init(&n->etcd, &n->trace);
     (void)lone_node_set_peer(n, "*");
 }

@@ -444,7 +444,6 @@ struct directory *directory_start(struct ev_loop *loop, struct inventory *invent
     struct directory *d = xcalloc(1, sizeof(*d));
     d->options = *o;
     d->source = inventory_add_source(inventory);
-    xmap_init(&d->files);
     xcheck_code(services_watch_new(loop, &(struct services_watch_callbacks){.arg = d, .changed = scan}, &d->watch));
     load_copies(d);
     scan(d);

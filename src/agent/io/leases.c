@@ -329,7 +329,6 @@ void leases_init(struct leases *l, struct client_settings *settings, const struc
                                                      .encode_reports = encode_reports,
                                                      .on_outcome = on_outcome};
     *l = (struct leases){.manifest = NULL};
-    xmap_init(&l->by_key);
     lease_client_init(&l->client, &callbacks, settings, options);
     l->client.renew_ms = LEASES_RENEW_MS;
 }

@@ -15,7 +15,7 @@ struct http_group {
     char name[SERVICE_NAME_MAX + 1];
 };
 
-int http_waiters_init(struct http_waiters *w, uint64_t key, uint64_t now_ms)
+void http_waiters_init(struct http_waiters *w, uint64_t key, uint64_t now_ms)
 {
     memset(w, 0, sizeof(*w));
     list_init(&w->catalog);
@@ -23,7 +23,6 @@ int http_waiters_init(struct http_waiters *w, uint64_t key, uint64_t now_ms)
     list_init(&w->woken);
     wheel_init(&w->wheel, now_ms);
     w->key = key;
-    return map_init(&w->groups);
 }
 
 void http_waiters_fini(struct http_waiters *w)

@@ -29,7 +29,7 @@ struct http_waiters {
 };
 
 /* `key` is a random hash seed, and all times are on the lease clock. Returns 0 or ERR_NOMEM. */
-int http_waiters_init(struct http_waiters *w, uint64_t key, uint64_t now_ms) MUST_CHECK;
+void http_waiters_init(struct http_waiters *w, uint64_t key, uint64_t now_ms);
 void http_waiters_fini(struct http_waiters *w); /* all waiters must have been removed */
 void http_waiter_init(struct http_waiter *waiter);
 /* Starts or restarts a wait. The waiter must have been set up by http_waiter_init. Returns 0 or ERR_NOMEM. */

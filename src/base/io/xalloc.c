@@ -66,11 +66,6 @@ char *xasprintf(const char *fmt, ...)
     return text;
 }
 
-void xmap_init(struct map *m)
-{
-    xcheck_code(map_init(m));
-}
-
 void xbuf_check(const struct buf *b)
 {
     must(b->limit == 0);

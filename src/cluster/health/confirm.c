@@ -617,19 +617,6 @@ static void on_peer_probe_done(void *arg, uint64_t probe, const struct probe_res
 
 /* ── lifecycle ── */
 
-static int init_containers(struct confirmer *c)
-{
-    list_init(&c->running);
-    list_init(&c->confirmed);
-    int rc = map_init(&c->confirmations);
-    if (rc != 0)
-        return rc;
-    rc = fair_init(&c->queue, RUNNING_MAX, c->ctx->options.seed);
-    if (rc != 0)
-        return rc;
-    return fair_init(&c->peer_slots, PEER_PROBES_MAX, c->ctx->options.seed);
-}
-
 struct confirmer *confirmer_new(const struct shared_health_deps *deps)
 {
     struct confirmer *c = calloc(1, sizeof(*c));
@@ -638,10 +625,10 @@ struct confirmer *confirmer_new(const struct shared_health_deps *deps)
     c->deps = *deps;
     c->ctx = deps->ctx;
     c->registry = core_deps(deps->core)->registry;
-    if (init_containers(c) != 0) {
-        confirmer_free(c);
-        return NULL;
-    }
+    list_init(&c->running);
+    list_init(&c->confirmed);
+    fair_init(&c->queue, RUNNING_MAX, c->ctx->options.seed);
+    fair_init(&c->peer_slots, PEER_PROBES_MAX, c->ctx->options.seed);
     core_set_confirmer(deps->core, (struct core_confirmer){c, intercept, on_peer_probe_done, delegate});
     return c;
 }

@@ -68,10 +68,7 @@ struct overlay *overlay_new(const struct shared_health_deps *deps)
     o->registry = core_deps(deps->core)->registry;
     registry_set_nodes(o->registry, liveness_node_list(deps->membership));
     stand_ins_init(&o->stand_ins, &o->deps);
-    if (map_init(&o->reports) != 0 || silent_clients_init(&o->clients, &o->deps) != 0) {
-        overlay_free(o);
-        return NULL;
-    }
+    o->clients.deps = &o->deps;
     return o;
 }
 

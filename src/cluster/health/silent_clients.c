@@ -25,12 +25,6 @@ struct client_record {
     uint64_t replied_ms; /* The first reply, or 0. */
 };
 
-int silent_clients_init(struct silent_clients *s, const struct shared_health_deps *deps)
-{
-    s->deps = deps;
-    return map_init(&s->clients);
-}
-
 static void forget_clients(struct silent_clients *s)
 {
     MAP_FOR_EACH_SAFE (struct client_record, c, &s->clients, by_key) {

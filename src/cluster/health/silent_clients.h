@@ -30,7 +30,6 @@ struct silent_clients {
 };
 
 /* Borrows `deps`. Returns 0 or ERR_NOMEM. Call silent_clients_fini in either case. */
-int silent_clients_init(struct silent_clients *s, const struct shared_health_deps *deps) MUST_CHECK;
 void silent_clients_fini(struct silent_clients *s);
 /* Starts a scan of the registry. When this node or a peer can write again, the evidence lasts for another
  * `settling_ms`, in which the owners gather their own. */

@@ -12,10 +12,6 @@ int keys_init(struct cluster_store *s)
     list_init(&t->unowned);
     list_init(&t->settings);
     list_init(&t->owners);
-    if (map_init(&t->by_path) != 0)
-        return ERR_NOMEM;
-    if (map_init(&t->owners_by_name) != 0)
-        return ERR_NOMEM;
     t->self = key_owner_find_or_add(s, s->ctx->options.node);
     if (t->self == NULL)
         return ERR_NOMEM;

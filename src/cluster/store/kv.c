@@ -17,17 +17,6 @@
 #define OPS_MAX   100          /* Maximum operations per transaction; must not exceed ETCD_TXN_OPS. */
 #define BYTES_MAX (512 * 1024) /* Approximate limit on value bytes per transaction; etcd accepts 1.5 MiB. */
 
-int cluster_kv_init(struct cluster_store *s)
-{
-    /* All three must be initialised for cluster_kv_free, even if one fails. */
-    int stored_rc = kv_init(&s->kv.stored);
-    int sending_rc = kv_init(&s->kv.sending);
-    int unsaved_rc = kv_init(&s->kv.unsaved);
-    if (stored_rc != 0 || sending_rc != 0 || unsaved_rc != 0)
-        return ERR_NOMEM;
-    return 0;
-}
-
 void cluster_kv_free(struct cluster_store *s)
 {
     kv_fini(&s->kv.stored);

@@ -174,7 +174,6 @@ void forget_begin(struct cluster_store *s);
 #define KV_DIGEST  KV_ANY_NODE_PREFIX "digest/"  /* + NODE: its settings' digest (platform/config/digest.h). */
 
 bool cluster_kv_is_queued(const struct cluster_store *s, const char *key); /* This node has an uncommitted value. */
-int cluster_kv_init(struct cluster_store *s) MUST_CHECK; /* After ERR_NOMEM, only cluster_kv_free may be called. */
 void cluster_kv_free(struct cluster_store *s);
 /* Implements store_vtable.kv_put: queues the value for a later write to etcd. Returns 0, the error of kv_set, or
  * ERR_UNAVAILABLE if only the leader may write the key and another node leads. */

@@ -26,12 +26,12 @@ struct cluster_store *cluster_store_new(struct cluster_context *ctx, struct memb
     buf_init(&s->relay.response, RELAY_RESPONSE_MAX);
     updates_init(&s->updates);
     freshness_init(s);
-    /* All four must be initialised for cluster_store_free, even if one fails. */
-    int keys_rc = keys_init(s);
-    int writes_rc = writes_init(&s->writes);
-    int kv_rc = cluster_kv_init(s);
-    int slots_rc = fair_init(&s->proxy_slots, ctx->options.max_proxied, context_hash(ctx, "proxy slots"));
-    if (keys_rc != 0 || writes_rc != 0 || kv_rc != 0 || slots_rc != 0) {
+    writes_init(&s->writes);
+    kv_init(&s->kv.stored);
+    kv_init(&s->kv.sending);
+    kv_init(&s->kv.unsaved);
+    fair_init(&s->proxy_slots, ctx->options.max_proxied, context_hash(ctx, "proxy slots"));
+    if (keys_init(s) != 0) {
         cluster_store_free(s);
         return NULL;
     }

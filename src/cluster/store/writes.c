@@ -37,14 +37,13 @@ static const char overload_message[] = "etcd cannot keep up with the writes; not
 static const char timeout_message[] = "timeout before etcd accepted the change";
 static const char unknown_message[] = "etcd request timed out; the change may or may not have been applied";
 
-int writes_init(struct write_queue *q)
+void writes_init(struct write_queue *q)
 {
     lanes_init(&q->queued);
     list_init(&q->resends);
     list_init(&q->abandoned);
     list_init(&q->batches);
     list_init(&q->resolved);
-    return map_init(&q->by_path);
 }
 
 void writes_free(struct write_queue *q)

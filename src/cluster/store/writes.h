@@ -54,7 +54,7 @@ struct write_queue {
     uint64_t last_batch; /* The latest batch number. */
 };
 
-int writes_init(struct write_queue *q) MUST_CHECK; /* After ERR_NOMEM, only writes_free may be called. */
+void writes_init(struct write_queue *q);
 void writes_free(struct write_queue *q);
 
 /* Encodes a put or delete of an instance and queues it for writes_send. Cancels an earlier pending write to the same

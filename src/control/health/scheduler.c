@@ -124,11 +124,8 @@ int health_new(uint32_t max_probes, uint64_t seed, uint64_t now_ms, struct healt
     budget_init(&h->stand_in_budget);
     h->rng.state = seed;
     h->seed = seed;
-    bool has_maps = map_init(&h->runs) == 0 && map_init(&h->groups) == 0;
-    if (!has_maps || fair_init(&h->queue, max_probes, seed) != 0 || fair_init(&h->paced, 0, seed) != 0) {
-        health_free(h);
-        return ERR_NOMEM;
-    }
+    fair_init(&h->queue, max_probes, seed);
+    fair_init(&h->paced, 0, seed);
     *out = h;
     return 0;
 }
@@ -146,11 +143,8 @@ void health_free(struct health *h)
 {
     if (h == NULL)
         return;
-    struct map_node *next;
-    for (struct map_node *n = map_each(&h->runs, NULL); n != NULL; n = next) {
-        next = map_each(&h->runs, n);
-        run_free(CONTAINER_OF(n, struct active_probe, node));
-    }
+    MAP_FOR_EACH_SAFE (struct active_probe, run, &h->runs, node)
+        run_free(run);
     map_fini(&h->runs);
     groups_fini(&h->groups);
     fair_fini(&h->queue);
@@ -629,10 +623,10 @@ size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size
 
 static struct active_probe *run_find(const struct health *h, uint64_t probe)
 {
-    struct map_node *n = map_first(&h->runs, probe_hash(probe));
-    while (n != NULL && CONTAINER_OF(n, struct active_probe, node)->probe != probe)
-        n = map_next(n);
-    return map_entry(n, offsetof(struct active_probe, node));
+    MAP_FOR_EACH_HASH (struct active_probe, run, &h->runs, node, probe_hash(probe))
+        if (run->probe == probe)
+            return run;
+    return NULL;
 }
 
 void health_set_cost(struct health *h, uint64_t probe, enum probe_cost cost)

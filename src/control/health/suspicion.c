@@ -93,8 +93,7 @@ int suspicions_new(uint64_t seed, struct suspicions **out)
     list_init(&s->waiting);
     list_init(&s->notices);
     budget_init(&s->budget);
-    bool has_maps = map_init(&s->clients) == 0 && map_init(&s->watches) == 0 && map_init(&s->syns) == 0;
-    if (!has_maps || check_spec_new(PORT_PROBE, &s->port_probe, NULL) != 0) {
+    if (check_spec_new(PORT_PROBE, &s->port_probe, NULL) != 0) {
         suspicions_free(s);
         return ERR_NOMEM;
     }

@@ -45,14 +45,9 @@ int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r,
     if (tracker == NULL)
         return ERR_NOMEM;
     tracker->registry = r;
-    list_init(&tracker->allowances.starts);
-    list_init(&tracker->allowances.outages);
-    int rc = alerts_init(&tracker->alerts, hash_key);
-    if (rc == 0)
-        rc = allowances_init(&tracker->allowances, hash_key);
-    if (rc == 0)
-        rc = recent_events_init(&tracker->history, cap, hash_key);
-    if (rc != 0) {
+    alerts_init(&tracker->alerts, hash_key);
+    allowances_init(&tracker->allowances, hash_key);
+    if (recent_events_init(&tracker->history, cap, hash_key) != 0) {
         alert_tracker_free(tracker);
         return ERR_NOMEM;
     }

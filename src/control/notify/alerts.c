@@ -118,19 +118,14 @@ static size_t make_key(const char *service, const char *subject, char out[KEY_MA
     return (size_t)snprintf(out, KEY_MAX, "%s/%s", label_fold(service, folded), id);
 }
 
-int alerts_init(struct alert_table *table, uint64_t hash_key)
+void alerts_init(struct alert_table *table, uint64_t hash_key)
 {
     *table = (struct alert_table){.hash_key = hash_key};
     list_init(&table->all);
     list_init(&table->evictable);
     list_init(&table->unverified);
     list_init(&table->looping);
-    int rc = map_init(&table->by_key);
-    if (rc == 0)
-        rc = map_init(&table->groups);
-    if (rc != 0)
-        return rc;
-    return fair_init(&table->shares, ALERTS_MAX, hash_key);
+    fair_init(&table->shares, ALERTS_MAX, hash_key);
 }
 
 void alerts_fini(struct alert_table *table)

@@ -102,7 +102,7 @@ static inline bool alert_is_looping(const struct alert *alert) /* True if the al
     return !list_is_empty(&alert->looping);
 }
 
-int alerts_init(struct alert_table *table, uint64_t hash_key) MUST_CHECK; /* returns 0 or ERR_NOMEM */
+void alerts_init(struct alert_table *table, uint64_t hash_key);
 void alerts_fini(struct alert_table *table);
 /* Returns the alert, or NULL. Names need not be normalised, and one of them may be NULL as in struct alert_event. */
 struct alert *alerts_find(const struct alert_table *table, const char *service, const char *subject);

@@ -13,12 +13,11 @@ static uint64_t subject_hash(const struct allowances *all, const char *service, 
     return hash_text(label_fold(service, folded), all->hash_key);
 }
 
-int allowances_init(struct allowances *all, uint64_t hash_key)
+void allowances_init(struct allowances *all, uint64_t hash_key)
 {
     all->hash_key = hash_key;
     list_init(&all->starts);
     list_init(&all->outages);
-    return map_init(&all->by_subject);
 }
 
 void allowances_fini(struct allowances *all)

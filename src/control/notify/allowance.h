@@ -29,7 +29,7 @@ struct allowances {
     uint64_t hash_key;
 };
 
-int allowances_init(struct allowances *all, uint64_t hash_key) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
+void allowances_init(struct allowances *all, uint64_t hash_key);
 void allowances_fini(struct allowances *all);
 /* These return NULL if no allowance is running. */
 struct allowance *allowance_of_instance(const struct allowances *all, const struct instance *i);

@@ -140,11 +140,9 @@ static int order_alerts(struct alert **alerts, size_t n_alerts, struct turn *tur
 static int sort_alerts(const struct notify *n, struct alert **alerts, size_t n_alerts)
 {
     struct fair_queue queue;
-    int rc = fair_init(&queue, 0, n->alerts->hash_key);
-    if (rc != 0)
-        return rc;
+    fair_init(&queue, 0, n->alerts->hash_key);
     struct turn *turns = calloc(n_alerts, sizeof(*turns));
-    rc = ERR_NOMEM;
+    int rc = ERR_NOMEM;
     if (turns != NULL)
         rc = order_alerts(alerts, n_alerts, turns, &queue);
     free(turns);

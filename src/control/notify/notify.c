@@ -40,10 +40,7 @@ int notify_new(const struct notify_callbacks *h, struct alert_tracker *tracker, 
     n->alerts = alert_tracker_table(tracker);
     n->sender = sender;
     n->tracker_ms = NEVER_MS;
-    if (silences_init(n) != 0) {
-        notify_free(n);
-        return ERR_NOMEM;
-    }
+    silences_init(n);
     *out = n;
     return 0;
 }

@@ -169,7 +169,7 @@ void silences_tick(struct notify *n, const struct loop_time *t);
 /* Applies a silence read from the store. An empty value removes the silence, and an invalid one is ignored. */
 void silence_restore(struct notify *n, enum silence_storage storage, const char *service, const char *value,
                      size_t len);
-int silences_init(struct notify *n) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
+void silences_init(struct notify *n);
 void silences_free(struct notify *n);
 
 #endif

@@ -12,7 +12,8 @@ int recent_events_init(struct recent_events *recent, uint32_t cap, uint64_t hash
     recent->records = calloc((size_t)cap + 1, sizeof(struct alert_record *));
     if (recent->records == NULL)
         return ERR_NOMEM;
-    return fair_init(&recent->shares, cap, hash_key);
+    fair_init(&recent->shares, cap, hash_key);
+    return 0;
 }
 
 void recent_events_fini(struct recent_events *recent)

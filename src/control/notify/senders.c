@@ -8,10 +8,10 @@
  * previous sender also needs time to save its state, if etcd has only just begun to accept writes again. */
 #define TAKEOVER_MS 2000
 
-int senders_init(struct senders *s, struct notify *notify, const struct node_list *nodes)
+void senders_init(struct senders *s, struct notify *notify, const struct node_list *nodes)
 {
     *s = (struct senders){.notify = notify, .nodes = nodes};
-    return kv_init(&s->announcements);
+    kv_init(&s->announcements);
 }
 
 void senders_fini(struct senders *s)

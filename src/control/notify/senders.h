@@ -19,7 +19,7 @@ struct senders {
 };
 
 /* Borrows the arguments. Returns 0 or ERR_NOMEM. Call senders_fini in every case. */
-int senders_init(struct senders *s, struct notify *notify, const struct node_list *nodes) MUST_CHECK;
+void senders_init(struct senders *s, struct notify *notify, const struct node_list *nodes);
 void senders_fini(struct senders *s);
 
 /* Replaces a node's announcement, and resolves the alerts that it no longer has. A `len` of 0 removes it. Returns 0,

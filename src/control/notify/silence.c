@@ -88,14 +88,11 @@ static void drop(struct notify *n, struct silence *s)
     n->have_silences_changed = true;
 }
 
-int silences_init(struct notify *n)
+void silences_init(struct notify *n)
 {
     list_init(&n->silences);
     list_init(&n->patterns);
-    int rc = map_init(&n->silences_by_name);
-    if (rc != 0)
-        return rc;
-    return fair_init(&n->silence_shares, SILENCES_MAX, n->alerts->hash_key);
+    fair_init(&n->silence_shares, SILENCES_MAX, n->alerts->hash_key);
 }
 
 void silences_free(struct notify *n)

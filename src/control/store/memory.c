@@ -35,10 +35,7 @@ static int memory_open(const char *path, void (*wake)(void *), void *wake_arg, s
     s->base.vtable = &store_memory;
     s->wake = wake;
     s->wake_arg = wake_arg;
-    if (kv_init(&s->kv) != 0) {
-        memory_close(&s->base);
-        return err_set_code(e, ERR_NOMEM);
-    }
+    kv_init(&s->kv);
     *out = &s->base;
     return 0;
 }

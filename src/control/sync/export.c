@@ -236,11 +236,7 @@ int export_new(const struct export_options *o, const struct export_sink *sink, s
     x->etcd = etcd;
     x->next_walk_ms = UINT64_MAX;
     list_init(&x->synced);
-    if (map_init(&x->keys) != 0 || fair_init(&x->pending, 0, o->seed) != 0) {
-        map_fini(&x->keys);
-        free(x);
-        return ERR_NOMEM;
-    }
+    fair_init(&x->pending, 0, o->seed);
     *out = x;
     return 0;
 }

@@ -346,15 +346,6 @@ int import_new(const struct import_options *o, const struct import_sink *sink, s
     m->retry_ms = UINT64_MAX;
     for (size_t i = 0; i < o->n_sources; i++)
         m->ranges[i] = (struct import_range){.import = m, .source = o->sources[i]};
-    int rc = map_init(&m->keys);
-    if (rc == 0)
-        rc = map_init(&m->instances);
-    if (rc == 0)
-        rc = map_init(&m->endpoints);
-    if (rc != 0) {
-        import_free(m);
-        return ERR_NOMEM;
-    }
     *out = m;
     return 0;
 }

@@ -437,7 +437,7 @@ void access_tokens_free(struct access_tokens *t)
 
 void access_track_usage(struct access_tokens *t, struct access_tokens *previous)
 {
-    if (t == NULL || map_init(&t->usage) != 0)
+    if (t == NULL)
         return;
     for (size_t i = 0; i < t->n; i++)
         if (t->list[i].source != SOURCE_ANONYMOUS)

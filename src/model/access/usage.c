@@ -8,7 +8,7 @@
 
 struct token_usage *usage_find(const struct map *all, const char *name)
 {
-    if (all == NULL || all->len == 0)
+    if (all == NULL)
         return NULL;
     MAP_FOR_EACH_HASH (struct token_usage, u, all, node, hash_text(name, 0))
         if (strcmp(u->name, name) == 0)
@@ -25,11 +25,9 @@ struct token_usage *usage_keep(struct map *all, struct map *previous, const char
     if (u != NULL) {
         map_remove(previous, &u->node);
     } else {
-        u = malloc(sizeof(*u) + strlen(name) + 1);
-        if (u == NULL || map_init(&u->by_address) != 0) {
-            free(u);
+        u = calloc(1, sizeof(*u) + strlen(name) + 1);
+        if (u == NULL)
             return NULL;
-        }
         list_init(&u->uses);
         strcpy(u->name, name);
     }

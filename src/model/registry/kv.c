@@ -11,10 +11,10 @@ static uint64_t hash_of(const char *key)
     return hash_bytes(key, strlen(key), 0); /* The server generates the keys, so a fixed seed is safe. */
 }
 
-int kv_init(struct kv *k)
+void kv_init(struct kv *k)
 {
     list_init(&k->values);
-    return map_init(&k->by_key);
+    k->by_key = (struct map){.len = 0};
 }
 
 void kv_remove(struct kv *k, struct kv_entry *v)
@@ -38,11 +38,9 @@ void kv_fini(struct kv *k)
 
 struct kv_entry *kv_find(const struct kv *k, const char *key)
 {
-    for (struct map_node *n = map_first(&k->by_key, hash_of(key)); n != NULL; n = map_next(n)) {
-        struct kv_entry *v = CONTAINER_OF(n, struct kv_entry, by_key);
+    MAP_FOR_EACH_HASH (struct kv_entry, v, &k->by_key, by_key, hash_of(key))
         if (strcmp(v->key, key) == 0)
             return v;
-    }
     return NULL;
 }
 

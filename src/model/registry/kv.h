@@ -29,7 +29,7 @@ struct kv {
     struct map by_key;
 };
 
-int kv_init(struct kv *k) MUST_CHECK; /* After ERR_NOMEM, only kv_fini may be called. */
+void kv_init(struct kv *k);
 /* Frees all entries and the map's own memory. */
 void kv_fini(struct kv *k);
 /* Frees all entries. The map remains usable. */

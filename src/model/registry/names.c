@@ -64,8 +64,6 @@ int check_name_conflicts(const struct registry *r, const struct entry *e, const 
 
 void reserved_free(struct map *names)
 {
-    if (names->buckets == NULL) /* The map was never initialized. */
-        return;
     MAP_FOR_EACH_SAFE (struct reserved_name, name, names, node)
         free(name);
     map_fini(names);
@@ -73,9 +71,7 @@ void reserved_free(struct map *names)
 
 int reserved_make(const struct registry *r, const char *const *names, size_t n, struct map *out)
 {
-    int rc = map_init(out);
-    if (rc != 0)
-        return rc;
+    *out = (struct map){.len = 0};
     for (size_t i = 0; i < n; i++) {
         size_t len = strlen(names[i]);
         struct reserved_name *one = calloc(1, sizeof(*one) + len + 1);

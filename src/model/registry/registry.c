@@ -28,21 +28,6 @@
 
 /* ── creation and destruction ── */
 
-/* After a failure, registry_free releases the maps that were initialized. */
-static int init_maps(struct registry *r)
-{
-    struct map *const maps[] = {&r->services, &r->instances, &r->ops, &r->sessions, &r->reserved};
-    for (size_t i = 0; i < ARRAY_LEN(maps); i++) {
-        int rc = map_init(maps[i]);
-        if (rc != 0)
-            return rc;
-    }
-    int rc = setting_table_init(&r->settings, r->key);
-    if (rc != 0)
-        return rc;
-    return accounts_init(&r->accounts, r->key);
-}
-
 int registry_new(const struct registry_options *o, const struct service_policy *policy, uint64_t first_revision,
                  uint64_t key, uint64_t now_ms, struct registry **out)
 {
@@ -62,8 +47,10 @@ int registry_new(const struct registry_options *o, const struct service_policy *
     list_init(&r->dead_services);
     wheel_init(&r->wheel, now_ms);
     wheel_init(&r->protections, now_ms);
-    int rc = init_maps(r);
-    if (rc == 0 && policy->check != NULL)
+    r->settings.seed = r->key;
+    accounts_init(&r->accounts, r->key);
+    int rc = 0;
+    if (policy->check != NULL)
         rc = check_block_new(policy->check, &r->default_check);
     if (rc != 0) {
         registry_free(r);
@@ -84,8 +71,6 @@ static void free_entry_and_ops(struct registry *r, struct entry *e)
 
 static void free_entries(struct registry *r)
 {
-    if (r->instances.buckets == NULL) /* The map was never initialized. */
-        return;
     MAP_FOR_EACH_SAFE (struct instance, instance, &r->instances, node)
         free_entry_and_ops(r, entry_of(instance));
 }

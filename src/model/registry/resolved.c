@@ -31,7 +31,7 @@ static uint64_t hash_of(const struct registry *r, const struct entry *e)
 
 static struct resolved *find(const struct registry *r, const struct entry *e)
 {
-    if (r->resolved.len == 0) /* The map may not be initialized. */
+    if (r->resolved.len == 0)
         return NULL;
     uint64_t hash = hash_of(r, e);
     MAP_FOR_EACH_HASH (struct resolved, x, &r->resolved, node, hash)
@@ -55,11 +55,6 @@ static int find_or_create(struct registry *r, const struct entry *e, struct reso
     *out = find(r, e);
     if (*out != NULL)
         return 0;
-    if (r->resolved.buckets == NULL) {
-        int rc = map_init(&r->resolved);
-        if (rc != 0)
-            return rc;
-    }
     *out = calloc(1, sizeof(**out));
     if (*out == NULL)
         return ERR_NOMEM;
@@ -121,8 +116,6 @@ void resolved_spec_changed(struct registry *r, struct entry *e, const struct ins
 
 void resolved_free(struct registry *r)
 {
-    if (r->resolved.buckets == NULL) /* The map was never initialized. */
-        return;
     MAP_FOR_EACH_SAFE (struct resolved, x, &r->resolved, node) {
         address_set_unref(x->addresses);
         free(x);

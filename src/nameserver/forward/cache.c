@@ -104,11 +104,9 @@ __attribute__((always_inline)) static inline struct cache_entry *
 entry_find(const struct forward_cache *c, const struct forward_query *q, struct cache_key *key)
 {
     key_make(c, q, key);
-    for (struct map_node *n = map_first(&c->entries, key->hash); n != NULL; n = map_next(n)) {
-        struct cache_entry *entry = CONTAINER_OF(n, struct cache_entry, node);
+    MAP_FOR_EACH_HASH (struct cache_entry, entry, &c->entries, node, key->hash)
         if (entry->key_len == key->len && memcmp(entry->bytes, key->bytes, key->len) == 0)
             return entry;
-    }
     return NULL;
 }
 
@@ -491,10 +489,6 @@ struct forward_cache *forward_cache_new(uint64_t key)
     struct forward_cache *c = calloc(1, sizeof(*c));
     if (c == NULL)
         return NULL;
-    if (map_init(&c->entries) != 0) {
-        free(c);
-        return NULL;
-    }
     list_init(&c->new_entries);
     list_init(&c->reused);
     c->key = key;

@@ -119,11 +119,9 @@ static uint64_t inflight_hash(const struct forward *f, const struct forward_quer
 
 struct forward_inflight *forward_inflight_find(const struct forward *f, const struct forward_query *q)
 {
-    for (struct map_node *n = map_first(&f->inflight, inflight_hash(f, q)); n != NULL; n = map_next(n)) {
-        struct forward_inflight *inflight = CONTAINER_OF(n, struct forward_inflight, node);
+    MAP_FOR_EACH_HASH (struct forward_inflight, inflight, &f->inflight, node, inflight_hash(f, q))
         if (forward_query_equal(&inflight->query, q) && !forward_inflight_is_flushed(f, inflight))
             return inflight;
-    }
     return NULL;
 }
 
@@ -530,9 +528,7 @@ static int allocate_tables(struct forward *f)
     f->cache = forward_cache_new(f->key);
     if (f->waiters == NULL || f->failovers == NULL || f->chases == NULL || f->pool == NULL || f->cache == NULL)
         return ERR_NOMEM;
-    if (map_init(&f->inflight) != 0)
-        return ERR_NOMEM;
-    return map_init(&f->attempts);
+    return 0;
 }
 
 int forward_new(const struct forward_callbacks *callbacks, uint32_t outstanding, uint64_t now_ms, struct forward **out)

@@ -36,11 +36,9 @@ static uint64_t attempt_hash(const struct forward *f, uint32_t sock, uint16_t id
 
 static struct forward_attempt *attempt_find(const struct forward *f, uint32_t sock, uint16_t id)
 {
-    for (struct map_node *n = map_first(&f->attempts, attempt_hash(f, sock, id)); n != NULL; n = map_next(n)) {
-        struct forward_attempt *attempt = CONTAINER_OF(n, struct forward_attempt, node);
+    MAP_FOR_EACH_HASH (struct forward_attempt, attempt, &f->attempts, node, attempt_hash(f, sock, id))
         if (attempt->sock == sock && attempt->id == id)
             return attempt;
-    }
     return NULL;
 }
 

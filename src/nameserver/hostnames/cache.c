@@ -56,13 +56,7 @@ int host_cache_new(uint64_t key, uint64_t now_ms, struct host_cache **out)
     struct host_cache *cache = calloc(1, sizeof(*cache));
     if (cache == NULL)
         return ERR_NOMEM;
-    int rc = map_init(&cache->names);
-    if (rc == 0)
-        rc = fair_init(&cache->queue, HOST_CACHE_RUNNING_MAX, key);
-    if (rc != 0) {
-        host_cache_free(cache);
-        return ERR_NOMEM;
-    }
+    fair_init(&cache->queue, HOST_CACHE_RUNNING_MAX, key);
     wheel_init(&cache->wheel, now_ms);
     list_init(&cache->urgent);
     list_init(&cache->idle);

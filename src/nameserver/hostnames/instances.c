@@ -88,12 +88,6 @@ int host_instances_new(struct host_cache *hosts, const struct publisher *p, stru
     struct host_instances *r = calloc(1, sizeof(*r));
     if (r == NULL)
         return ERR_NOMEM;
-    if (map_init(&r->instances) != 0 || map_init(&r->targets) != 0 || map_init(&r->authors) != 0) {
-        map_fini(&r->targets);
-        map_fini(&r->instances);
-        free(r);
-        return ERR_NOMEM;
-    }
     r->hosts = hosts;
     r->publisher = p;
     r->registry = registry;

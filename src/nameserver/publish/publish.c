@@ -20,14 +20,6 @@ int publisher_new(struct answer_db *db, const struct registry *r, struct publish
     struct publisher *p = calloc(1, sizeof(*p));
     if (p == NULL)
         return ERR_NOMEM;
-    int rc = map_init(&p->names);
-    if (rc == 0)
-        rc = map_init(&p->failed.names);
-    if (rc != 0) {
-        map_fini(&p->names);
-        free(p);
-        return ERR_NOMEM;
-    }
     p->db = db;
     p->registry = r;
     p->key = hash_mix(db->key, UINT64_C(0x9fb21c651e98df25));

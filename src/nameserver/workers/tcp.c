@@ -48,12 +48,10 @@ static struct tcp_client *client_find_or_create(struct tcp *t, const struct conf
     if (network.is_v6)
         memset(&network.address[8], 0, 8);
     uint64_t hash = hash_bytes(network.address, sizeof(network.address), t->key);
-    for (struct map_node *n = map_first(&t->clients, hash); n != NULL; n = map_next(n)) {
-        struct tcp_client *client = CONTAINER_OF(n, struct tcp_client, node);
+    MAP_FOR_EACH_HASH (struct tcp_client, client, &t->clients, node, hash)
         if (client->network.is_v6 == network.is_v6 &&
             memcmp(client->network.address, network.address, sizeof(network.address)) == 0)
             return client;
-    }
     struct tcp_client *client = calloc(1, sizeof(*client));
     if (client != NULL) {
         client->network = network;
@@ -245,10 +243,8 @@ static void on_acceptable(struct ev_loop *loop, struct ev_io *io, int events)
 int tcp_new(const struct tcp_deps *deps, const struct tcp_options *o, uint64_t key, struct tcp **out)
 {
     struct tcp *t = calloc(1, sizeof(*t));
-    if (t == NULL || map_init(&t->clients) != 0) {
-        free(t);
+    if (t == NULL)
         return ERR_NOMEM;
-    }
     t->deps = *deps;
     t->o = *o;
     t->key = key;

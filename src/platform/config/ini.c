@@ -506,7 +506,7 @@ int ini_read(struct ini_file *file, const struct config_layer *layers, size_t n_
     file->labels = calloc(MAX(n_layers, 1), sizeof(*file->labels));
     if (file->labels == NULL)
         return ERR_NOMEM;
-    int rc = map_init(&file->index);
+    int rc = 0;
     for (size_t i = 0; rc == 0 && i < n_layers; i++)
         rc = layer_read(file, &layers[i], e);
     for (size_t i = 0; rc == 0 && i < src->n_overrides; i++)

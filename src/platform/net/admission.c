@@ -208,14 +208,13 @@ uint64_t admission_login_queue(const struct admission_entry *entry)
     return (entry->source + 1) % ADDRESS_QUEUES;
 }
 
-int admission_init(struct admission *a, void (*evict)(struct admission_entry *entry))
+void admission_init(struct admission *a, void (*evict)(struct admission_entry *entry))
 {
     *a = (struct admission){.evict = evict, .source_limit = UINT32_MAX, .key = random_u64()};
     for (int rank = 0; rank < N_RANKS; rank++)
         for (int i = 0; i < ADMISSION_SIZES; i++)
             list_init(&a->by_size[rank][i]);
     list_init(&a->holders);
-    return map_init(&a->owners);
 }
 
 void admission_fini(struct admission *a)

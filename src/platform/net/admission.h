@@ -10,6 +10,7 @@
 #ifndef PLATFORM_NET_ADMISSION_H
 #define PLATFORM_NET_ADMISSION_H
 
+#include "base/err.h"
 #include "base/list.h"
 #include "base/map.h"
 
@@ -45,7 +46,7 @@ struct admission {
     uint32_t n_charged; /* connections whose `bytes` is not 0 */
 };
 
-int admission_init(struct admission *a, void (*evict)(struct admission_entry *entry)) MUST_CHECK; /* or ERR_NOMEM */
+void admission_init(struct admission *a, void (*evict)(struct admission_entry *entry));
 void admission_fini(struct admission *a); /* Remove all entries first. */
 /* Adds a connection with RANK_NEW. First evicts another of that rank if the address has reached source_limit, or if the
  * server is full and RANK_NEW has used its reserve. Returns 0 or ERR_NOMEM. */

@@ -27,7 +27,7 @@ static unsigned occupy(struct fair_queue *q, const char *token, unsigned service
 static void many_services_do_not_enlarge_the_share_of_a_token(void **state)
 {
     struct fair_queue q;
-    assert_int_equal(fair_init(&q, SLOTS, 1), 0);
+    fair_init(&q, SLOTS, 1);
     assert_int_equal(occupy(&q, "a", 0), 768);
     for (unsigned i = 1; i < 3000; i++)
         occupy(&q, "a", i);
@@ -39,7 +39,7 @@ static void many_services_do_not_enlarge_the_share_of_a_token(void **state)
 static void hanging_services_leave_slots_for_others(void **state)
 {
     struct fair_queue q;
-    assert_int_equal(fair_init(&q, SLOTS, 1), 0);
+    fair_init(&q, SLOTS, 1);
     assert_int_equal(occupy(&q, NULL, 0), 1344);
     for (unsigned i = 1; i <= 70; i++)
         assert_true(occupy(&q, NULL, i) > 0);
@@ -55,7 +55,7 @@ static void tokens_and_services_take_turns(void **state)
     struct fair_share *shares[5];
     struct list items[5];
     struct fair_queue q;
-    assert_int_equal(fair_init(&q, 1, 1), 0);
+    fair_init(&q, 1, 1);
     for (unsigned i = 0; i < 5; i++) {
         list_init(&items[i]);
         shares[i] = fair_get(&q, owners[i][0], owners[i][1]);
@@ -81,7 +81,7 @@ static void largest_is_a_large_service_of_the_largest_token(void **state)
     struct fair_share *shares[4];
     struct list items[4];
     struct fair_queue q;
-    assert_int_equal(fair_init(&q, 0, 1), 0);
+    fair_init(&q, 0, 1);
     for (unsigned i = 0; i < 4; i++) {
         shares[i] = fair_get(&q, holders[i].token, holders[i].service);
         fair_hold(shares[i], &items[i], holders[i].n_slots);
@@ -120,7 +120,7 @@ static void half_of_what_is_left_is_rounded_up(void **state)
 static void administrators_share_only_what_tokens_leave_free(void **state)
 {
     struct fair_queue q;
-    assert_int_equal(fair_init(&q, SLOTS, 1), 0);
+    fair_init(&q, SLOTS, 1);
     assert_int_equal(occupy(&q, "a", 0), 768);
     assert_int_equal(occupy(&q, NULL, 0), (SLOTS - 768) * 7 / 8 * 3 / 4);
     fair_fini(&q);

@@ -47,10 +47,9 @@ static void random_run(uint64_t (*hash)(unsigned key))
     enum { N = 500 };
     static struct item items[N];
     struct rng r = {.state = 5};
-    struct map m;
+    struct map m = {.len = 0};
     size_t n_inserted = 0;
     memset(items, 0, sizeof(items));
-    assert_int_equal(map_init(&m), 0);
     for (unsigned step = 0; step < 20000; step++) {
         unsigned key = rng_below(&r, N);
         struct item *it = &items[key];
@@ -83,14 +82,13 @@ static void map_grows_incrementally(void **state)
 {
     enum { N = 100000 };
     struct item *items = calloc(N, sizeof(*items));
-    struct map m;
+    struct map m = {.len = 0};
     assert_non_null(items);
-    assert_int_equal(map_init(&m), 0);
     for (unsigned i = 0; i < N; i++) {
-        size_t before = m.n_buckets;
+        size_t before = m.buckets != NULL ? m.n_buckets : MAP_INITIAL_BUCKETS;
         items[i].key = i;
         map_insert(&m, &items[i].node, good_hash(i));
-        assert_true(m.n_buckets - before <= 1); /* Growth is incremental: one bucket per insert at most. */
+        assert_true(m.n_buckets <= before + 1); /* Growth is incremental: one bucket per insert at most. */
         if (i % 1000 == 0)
             assert_ptr_equal(find(&m, i / 2, good_hash(i / 2)), &items[i / 2]);
     }

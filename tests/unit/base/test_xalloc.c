@@ -32,12 +32,6 @@ static void call_xstrdup(void)
     free(xstrdup("x"));
 }
 
-static void call_xmap_init(void)
-{
-    struct map m;
-    xmap_init(&m);
-}
-
 static void call_xbuf_cstr(void)
 {
     struct buf b = {0};
@@ -76,7 +70,6 @@ static void a_failed_allocation_ends_the_process(void **state)
     assert_exits(call_xcalloc);
     assert_exits(call_xrealloc);
     assert_exits(call_xstrdup);
-    assert_exits(call_xmap_init);
     assert_exits(call_xbuf_cstr);
 }
 

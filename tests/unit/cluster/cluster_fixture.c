@@ -350,7 +350,8 @@ void host_start(struct host *h, struct cluster_fixture *b, const char *name)
                                       .kv_changed = on_kv,
                                       .kv_arg = h};
     int rc = cluster_new(&o, &deps, &h->cluster, &e);
-    must(rc == 0 && kv_init(&h->received_kv) == 0);
+    must(rc == 0);
+    kv_init(&h->received_kv);
     vtimer_arm(&h->tick, 0);
 }
 

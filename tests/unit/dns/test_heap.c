@@ -34,18 +34,13 @@ static void buffer_keeps_contents_when_growth_fails(void **state)
 static void map_works_when_growth_fails(void **state)
 {
     enum { N = 200 };
-    struct map m;
+    struct map m = {.len = 0};
     struct map_node nodes[N];
-    heap_fail_at(0);
-    assert_int_equal(map_init(&m), ERR_NOMEM);
-    assert_true(heap_reset());
-    map_fini(&m);
-    assert_int_equal(map_init(&m), 0);
     heap_fail_from(0);
     for (size_t i = 0; i < N; i++)
         map_insert(&m, &nodes[i], i * 3);
     assert_true(heap_reset());
-    assert_int_equal(m.n_buckets, 16); /* The map could not grow but still works, with longer chains. */
+    assert_null(m.buckets); /* The map could not grow but still works, with longer chains. */
     for (size_t i = 0; i < N; i++)
         assert_ptr_equal(map_first(&m, i * 3), &nodes[i]);
     assert_int_equal(m.len, N);

@@ -316,7 +316,6 @@ static int start(struct container_source *all, struct inventory *inventory, cons
                  struct err *e)
 {
     struct container_table *t = &all->table;
-    xmap_init(&t->by_id);
     t->source = inventory_add_source(inventory);
     xcheck_code(curl_loop_new(t->loop, IDLE_CONNECTIONS_MAX, engine_request_done, NULL, &all->curl));
     source_begin_listing(t->source);

@@ -231,14 +231,6 @@ int http_ids_new(struct registry *registry, uint64_t key, struct http_ids **out)
     struct http_ids *ids = calloc(1, sizeof(*ids));
     if (ids == NULL)
         return ERR_NOMEM;
-    int rc = map_init(&ids->by_text);
-    if (rc == 0)
-        rc = map_init(&ids->by_instance);
-    if (rc != 0) {
-        map_fini(&ids->by_text);
-        free(ids);
-        return ERR_NOMEM;
-    }
     ids->registry = registry;
     ids->key = key;
     fill(ids);

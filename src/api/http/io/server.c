@@ -234,12 +234,7 @@ static int start_parts(struct httpd *h, bool has_tls)
     int rc = peers_init(h);
     if (rc != 0)
         return rc;
-    rc = http_waiters_init(&h->waiters, random_u64(), h->server.time->now_ms);
-    if (rc != 0)
-        return rc;
-    rc = map_init(&h->pending);
-    if (rc != 0)
-        return rc;
+    http_waiters_init(&h->waiters, random_u64(), h->server.time->now_ms);
     rc = http_ids_new(h->server.deps->registry, random_u64(), &h->server.ids);
     if (rc != 0)
         return rc;

@@ -199,8 +199,7 @@ int peers_init(struct httpd *h)
     h->hangups = epoll_create1(EPOLL_CLOEXEC);
     if (h->hangups < 0)
         return ERR_NOMEM;
-    if (admission_init(&h->admission, on_evicted) != 0)
-        return ERR_NOMEM;
+    admission_init(&h->admission, on_evicted);
     ev_io_init(&h->on_hangup, on_hangup, h->hangups, EV_READ);
     ev_io_start(h->loop, &h->on_hangup);
     return 0;

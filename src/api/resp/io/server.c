@@ -272,10 +272,7 @@ int protocol_server_new(const struct protocol_module_deps *deps, const struct co
 
     if (c == NULL)
         return ERR_NOMEM;
-    if (admission_init(&c->admission, on_evicted) != 0) {
-        free(c);
-        return ERR_NOMEM;
-    }
+    admission_init(&c->admission, on_evicted);
     c->loop = deps->loop;
     c->main_loop = deps->main_loop;
     c->requests = main_loop_slices(deps->main_loop, SLICES_REQUEST);

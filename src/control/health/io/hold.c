@@ -236,12 +236,9 @@ bool hold_end(struct hold *h, enum hold_outcome outcome, uint64_t elapsed_ms)
     return false;
 }
 
-int holds_init(struct holds *all, struct idle_connections *connections)
+void holds_init(struct holds *all, struct idle_connections *connections)
 {
     *all = (struct holds){.connections = connections};
-    if (map_init(&all->by_endpoint) != 0)
-        return ERR_NOMEM;
-    return map_init(&all->by_fd);
 }
 
 void holds_fini(struct holds *all)

@@ -31,7 +31,7 @@ enum hold_outcome {
 };
 
 /* Returns 0 or ERR_NOMEM. holds_fini is safe after an error, and on a zeroed struct. */
-int holds_init(struct holds *all, struct idle_connections *connections) MUST_CHECK;
+void holds_init(struct holds *all, struct idle_connections *connections);
 /* Call it after libcurl has closed all sockets. */
 void holds_fini(struct holds *all);
 /* Call it before a socket is closed. Ignores one that hold_add_socket has not seen. */

@@ -395,7 +395,7 @@ int probe_grpc_new(const struct prober_options *o, struct probe_grpc **out)
     if (o->ca_file != NULL)
         g->ca_file = strdup(o->ca_file);
     bool lacks_ca_file = o->ca_file != NULL && g->ca_file == NULL;
-    if (lacks_ca_file || map_init(&g->idle) != 0) {
+    if (lacks_ca_file) {
         probe_grpc_free(g);
         return ERR_NOMEM;
     }

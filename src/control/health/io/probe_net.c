@@ -622,7 +622,8 @@ int probe_net_new(const struct prober_options *o, struct probe_net **out)
     if (o->ca_file != NULL)
         n->ca_file = strdup(o->ca_file);
     bool lacks_ca_file = o->ca_file != NULL && n->ca_file == NULL;
-    if (lacks_ca_file || holds_init(&n->holds, o->idle) != 0) {
+    holds_init(&n->holds, o->idle);
+    if (lacks_ca_file) {
         probe_net_free(n);
         return ERR_NOMEM;
     }

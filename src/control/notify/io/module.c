@@ -245,9 +245,8 @@ static void restore_state(struct alerting *n, struct restore_scope scope)
     struct store *store = current_store(n);
     struct kv all;
     struct err e = {.code = 0};
-    int rc = kv_init(&all);
-    if (rc == 0)
-        rc = store->vtable->kv_load(store, gather, &all, &e);
+    kv_init(&all);
+    int rc = store->vtable->kv_load(store, gather, &all, &e);
     if (rc != 0) {
         const char *reason = e.text;
         if (reason[0] == '\0')
@@ -339,7 +338,8 @@ static void delete_orphans(struct alerting *n)
 {
     struct store *store = current_store(n);
     struct orphans orphans = {.senders = &n->senders};
-    if (kv_init(&orphans.keys) == 0 && store->vtable->kv_load(store, find_orphan, &orphans, NULL) == 0) {
+    kv_init(&orphans.keys);
+    if ( store->vtable->kv_load(store, find_orphan, &orphans, NULL) == 0) {
         LIST_FOR_EACH (const struct kv_entry, entry, &orphans.keys.values, link)
             on_save(n, entry->key, NULL, 0);
         n->may_have_orphans = false;
@@ -538,7 +538,8 @@ int notify_module_start(struct alerting *n, const struct notify_module_deps *dep
     if (!is_clustered(n))
         return 0;
     notify_join_cluster(n->notify, deps->nodes);
-    return senders_init(&n->senders, n->notify, deps->nodes);
+    senders_init(&n->senders, n->notify, deps->nodes);
+    return 0;
 }
 
 /* Applies the [notify] sections to the transports and then to the scheduler. After an error, neither has changed. */

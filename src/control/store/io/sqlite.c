@@ -364,9 +364,9 @@ static int sqlite_open(const char *path, void (*wake)(void *), void *wake_arg, s
     queue_init(&s->done);
     init_locks(s);
     s->path = strdup(path);
-    int pending_rc = kv_init(&s->kv_pending); /* sqlite_close needs both maps initialized, even if one fails. */
-    int in_flight_rc = kv_init(&s->kv_in_flight);
-    if (s->path == NULL || pending_rc != 0 || in_flight_rc != 0) {
+    kv_init(&s->kv_pending);
+    kv_init(&s->kv_in_flight);
+    if (s->path == NULL) {
         sqlite_close(&s->base);
         return err_set_code(e, ERR_NOMEM);
     }

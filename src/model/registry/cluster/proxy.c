@@ -453,8 +453,6 @@ void sync_complete(struct registry *r, struct op *op, const struct store_update 
 
 void syncs_free(struct registry *r)
 {
-    if (r->ops.buckets == NULL) /* The map was never initialized. */
-        return;
     MAP_FOR_EACH_SAFE (struct op, op, &r->ops, node) {
         if (op->entry == NULL) {
             map_remove(&r->ops, &op->node);

@@ -29,8 +29,6 @@ static int hosts_init(struct client_hosts *h)
 {
     if (h->claims != NULL)
         return 0;
-    if (h->by_name.buckets == NULL && map_init(&h->by_name) != 0)
-        return ERR_NOMEM;
     list_init(&h->reportable);
     h->claims = calloc(CLAIMS, sizeof(*h->claims));
     return h->claims != NULL ? 0 : ERR_NOMEM;
@@ -38,8 +36,6 @@ static int hosts_init(struct client_hosts *h)
 
 void hosts_fini(struct client_hosts *h)
 {
-    if (h->by_name.buckets == NULL)
-        return;
     MAP_FOR_EACH_SAFE (struct client_host, host, &h->by_name, node)
         free(host);
     map_fini(&h->by_name);

@@ -7,14 +7,10 @@
 #include "base/hash.h"
 #include "base/minmax.h"
 
-int accounts_init(struct accounts *all, uint64_t key)
+void accounts_init(struct accounts *all, uint64_t key)
 {
     all->key = key;
     list_init(&all->order);
-    int rc = map_init(&all->by_token);
-    if (rc != 0)
-        return rc;
-    return map_init(&all->names);
 }
 
 void accounts_fini(struct accounts *all)

@@ -41,7 +41,7 @@ struct accounts {
     uint64_t postponing_until_ms; /* From this lease clock time on, no account's recoveries are postponed. */
 };
 
-int accounts_init(struct accounts *all, uint64_t key) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
+void accounts_init(struct accounts *all, uint64_t key);
 void accounts_fini(struct accounts *all);                         /* Also accepts a zeroed struct. */
 /* Returns the account of a token name, or NULL if it has none or `token` is NULL. */
 struct account *account_find(const struct accounts *all, const char *token);

@@ -10,15 +10,6 @@
 
 #define ORDERED_MIN 16
 
-int setting_table_init(struct setting_table *t, uint64_t seed)
-{
-    *t = (struct setting_table){.seed = seed};
-    int rc = map_init(&t->by_key);
-    if (rc != 0)
-        return rc;
-    return map_init(&t->in_flight);
-}
-
 void setting_table_fini(struct setting_table *t)
 {
     for (size_t i = 0; i < t->by_key.len; i++) {

@@ -34,7 +34,6 @@ struct setting_table {
         *dead; /* What this step has deleted. Its effect points to the key, so the next step frees it. */
 };
 
-int setting_table_init(struct setting_table *t, uint64_t seed) MUST_CHECK; /* Returns 0 or ERR_NOMEM. */
 /* Frees all entries, which must have no writes. Accepts a table that is zeroed or failed to initialize. */
 void setting_table_fini(struct setting_table *t);
 

@@ -57,8 +57,6 @@ static void static_def_remove(struct registry *r, struct static_def *def)
 
 void static_defs_free(struct registry *r)
 {
-    if (r->static_defs.buckets == NULL) /* The map was never initialized. */
-        return;
     MAP_FOR_EACH_SAFE (struct static_def, def, &r->static_defs, node)
         static_def_free(def);
     map_fini(&r->static_defs);
@@ -196,11 +194,6 @@ int static_reconcile(struct registry *r, struct entry *e, struct op **spare, boo
 int static_def_set(struct registry *r, struct entry *e, struct instance_spec *spec, const char *file)
 {
     struct static_def *old = find(r, e);
-    if (r->static_defs.buckets == NULL) {
-        int rc = map_init(&r->static_defs);
-        if (rc != 0)
-            return rc;
-    }
     size_t size = strlen(file) + 1;
     struct static_def *def = malloc(sizeof(*def) + size);
     if (def == NULL)

@@ -207,7 +207,7 @@ static void change_wakes_only_matching_waiters(void **state)
     struct http_waiter *const each[] = {&web, &api, &catalog, &all};
     const struct http_wait waits[] = {
         {TOPIC_SERVICE, "web", 5000}, {TOPIC_SERVICE, "api", 2000}, {TOPIC_CATALOG, "", 9000}, {TOPIC_ALL, "", 9000}};
-    assert_int_equal(http_waiters_init(&w, 1, 1000), 0);
+    http_waiters_init(&w, 1, 1000);
     for (size_t i = 0; i < ARRAY_LEN(each); i++) {
         http_waiter_init(each[i]);
         assert_int_equal(http_waiters_add(&w, each[i], &waits[i]), 0);

@@ -47,7 +47,8 @@ static int setup(void **state)
     memset(&f, 0, sizeof(f));
     f.n_blocks = heap_live();
     virtual_timers_reset(100 * MINUTE_MS);
-    return holds_init(&f.holds, &f.idle);
+    holds_init(&f.holds, &f.idle);
+    return 0;
 }
 
 static int teardown(void **state)
@@ -243,10 +244,6 @@ static void lack_of_memory_holds_nothing(void **state)
     heap_fail_at(0);
     assert_int_equal(hold_add_socket(h, 0), ERR_NOMEM);
     open_connection(h);
-    struct holds other;
-    heap_fail_at(0);
-    assert_int_equal(holds_init(&other, &f.idle), ERR_NOMEM);
-    holds_fini(&other);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)

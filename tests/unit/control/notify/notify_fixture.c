@@ -191,7 +191,7 @@ void notify_fixture_init(struct notify_fixture *f, size_t n_nodes, const char *c
     f->config = parse(config);
     f->minute = 12 * 60;
     f->leader = -1;
-    must(kv_init(&f->kv) == 0);
+    kv_init(&f->kv);
     buf_init(&f->log, 0);
     for (; f->n_nodes < n_nodes; f->n_nodes++)
         make_node(f, &f->nodes[f->n_nodes]);

@@ -49,7 +49,7 @@ static int setup(void **state)
 {
     now = (struct loop_time){.mono_ms = 5000, .wall_us = 1700000000000000};
     writes = 0;
-    assert_int_equal(kv_init(&kv), 0);
+    kv_init(&kv);
     assert_int_equal(registry_new(&(struct registry_options){.max_instances = 1}, &(struct service_policy){.ttl_s = 5},
                                   1, 7, 0, &registry),
                      0);

@@ -174,7 +174,7 @@ static void commit_each(struct sqlite_file *file, struct sqlite_write op, unsign
     char ids[N_IDS][16];
     struct sqlite_write *ops = NULL;
     struct kv values;
-    assert_int_equal(kv_init(&values), 0);
+    kv_init(&values);
     for (unsigned n = first; n < N_IDS; n += step) {
         snprintf(ids[n], sizeof(ids[n]), "instance-%u", n);
         struct sqlite_write *next = malloc(sizeof(*next));

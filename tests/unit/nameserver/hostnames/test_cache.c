@@ -282,7 +282,7 @@ static void test_idle_entries_are_bounded(void **state)
             host_cache_done(h, expect_due(h, T0, name), &first, T0);
         host_cache_unsubscribe(h, &u.f);
     }
-    assert_in_range(heap_live() - before, 1, HOST_CACHE_IDLE_MAX + 2); /* and two shares */
+    assert_in_range(heap_live() - before, 1, HOST_CACHE_IDLE_MAX + 3); /* and two shares and the buckets */
     host_cache_free(h);
 }
 

@@ -22,10 +22,9 @@ static void on_evicted(struct admission_entry *entry)
 
 static int setup(void **state)
 {
-    int rc = admission_init(&a, on_evicted);
-
+    admission_init(&a, on_evicted);
     a.limit = 1000;
-    return rc;
+    return 0;
 }
 
 static int teardown(void **state)
