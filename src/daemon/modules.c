@@ -109,7 +109,7 @@ void modules_emit(struct modules *m, enum module_event event)
     }
 }
 
-void modules_change(struct modules *m, const struct effect *change)
+void modules_change(struct modules *m, const struct registry_change *change)
 {
     for (size_t i = 0; i < n_modules; i++) {
         const struct module *module = module_table[i].module;

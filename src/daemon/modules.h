@@ -56,7 +56,7 @@ void modules_reloaded(struct modules *m, const struct inputs *in, const struct c
 /* Passes an event to each running module. */
 void modules_emit(struct modules *m, enum module_event event);
 /* Passes a registry change to each running module. */
-void modules_change(struct modules *m, const struct effect *change);
+void modules_change(struct modules *m, const struct registry_change *change);
 /* Passes a changed setting to each running module. */
 void modules_setting(struct modules *m, const struct registry_setting *setting);
 /* Passes a new token set to each running module. */

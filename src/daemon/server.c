@@ -110,7 +110,7 @@ static void on_probe(void *arg, const struct probe_job *job)
 }
 
 /* Called by the core for each registry change, which it passes to the modules. */
-static void on_change(void *arg, const struct effect *change)
+static void on_change(void *arg, const struct registry_change *change)
 {
     modules_change(&((struct server *)arg)->modules, change);
 }

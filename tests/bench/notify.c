@@ -48,7 +48,7 @@ static struct loop_time now(const struct scenario *s)
                               .wall_us = 1700000000000000 + s->fixture.now_ms * 1000};
 }
 
-static void on_change(void *arg, const struct effect *x)
+static void on_change(void *arg, const struct registry_change *x)
 {
     struct scenario *s = arg;
     double from = cpu_s();

@@ -315,36 +315,34 @@ static void on_request(void *arg, struct node *n, const struct event *ev)
 
 /* Verifies that a change reported by a node matches etcd at revision `at`. Changes from a full resync are unordered and
  * carry the newest revision seen so far, so theirs need not equal the key's revision. */
-static void check_node_view(struct invariants *t, const struct node *n, const struct effect *x,
+static void check_node_view(struct invariants *t, const struct node *n, const struct registry_change *x,
                             const struct tracked_instance *c, int64_t at)
 {
     const struct etcd_kv *kv = etcd_store_get(etcd(t), c->key, c->key_len, at);
     char text[32];
-    bool exists = kv != NULL && etcd_log_field(kv, "owner", text)[0] != '\0',
-         is_same = exists != x->u.change.is_removed;
-    enum instance_state state = x->u.change.new_state;
-    bool keeps_overlay = state == x->u.change.old_state && x->u.change.instance->overlaid != STATE_NONE;
+    bool exists = kv != NULL && etcd_log_field(kv, "owner", text)[0] != '\0', is_same = exists != x->is_removed;
+    enum instance_state state = x->new_state;
+    bool keeps_overlay = state == x->old_state && x->instance->overlaid != STATE_NONE;
     if (keeps_overlay) /* The write has changed only what is beneath it. */
-        state = instance_stored_state(x->u.change.instance);
+        state = instance_stored_state(x->instance);
     if (exists && is_same)
-        is_same = (kv->mod_revision == at || x->u.change.is_quiet) &&
-                  etcd_log_number(kv, "port") == x->u.change.new_spec->port &&
+        is_same = (kv->mod_revision == at || x->is_quiet) && etcd_log_number(kv, "port") == x->new_spec->port &&
                   strcmp(etcd_log_field(kv, "state", text), instance_state_name(state)) == 0;
     if (at > etcd(t)->revision || (!is_same && !t->has_lossy_watches))
         invariants_fail(t, "node %s: %s differs from etcd at revision %" PRId64, n->name, c->name, at);
 }
 
-static void on_change(void *arg, struct node *n, const struct effect *x)
+static void on_change(void *arg, struct node *n, const struct registry_change *x)
 {
     struct invariants *t = arg;
     const struct etcd_kv *e = epoch(t);
-    const struct instance_spec *d = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
-    if (d == NULL || x->u.change.service == NULL)
+    const struct instance_spec *d = x->new_spec != NULL ? x->new_spec : x->old_spec;
+    if (d == NULL || x->service == NULL)
         return;
-    struct tracked_instance *c = instance_by_id(t, x->u.change.service->name, d->id);
-    uint64_t revision = x->u.change.revision, *last = &t->revisions[n->index][c - t->instances];
-    invariants_trace_detail(t, n->name, "shows %s %s -> %s", c->name, instance_state_name(x->u.change.old_state),
-                            instance_state_name(x->u.change.new_state));
+    struct tracked_instance *c = instance_by_id(t, x->service->name, d->id);
+    uint64_t revision = x->revision, *last = &t->revisions[n->index][c - t->instances];
+    invariants_trace_detail(t, n->name, "shows %s %s -> %s", c->name, instance_state_name(x->old_state),
+                            instance_state_name(x->new_state));
     if (t->process_ids[n->index] != n->process_id) {
         t->process_ids[n->index] = n->process_id;
         memset(t->revisions[n->index], 0, sizeof(t->revisions[0]));
@@ -354,7 +352,7 @@ static void on_change(void *arg, struct node *n, const struct effect *x)
                         revision);
     *last = revision;
     if (n->is_in_overlay) {
-        if (x->u.change.kind != CHANGE_STATE)
+        if (x->kind != CHANGE_STATE)
             invariants_fail(t, "node %s: the overlay removed %s", n->name, c->name);
         return;
     }

@@ -335,7 +335,7 @@ void lone_module_event(enum module_event event)
     cluster_module.on_event(module, event);
 }
 
-void lone_module_on_change(const struct effect *change)
+void lone_module_on_change(const struct registry_change *change)
 {
     cluster_module.on_change(module, change);
 }

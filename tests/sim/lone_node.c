@@ -405,21 +405,20 @@ static void on_changed(void *arg)
 {
 }
 
-static void on_change(void *arg, const struct effect *effect)
+static void on_change(void *arg, const struct registry_change *effect)
 {
     struct lone_node *n = arg;
-    const struct instance *i = effect->u.change.instance;
+    const struct instance *i = effect->instance;
     if (n->is_in_module)
         lone_module_on_change(effect);
-    if (i == NULL || effect->u.change.is_removed)
+    if (i == NULL || effect->is_removed)
         return;
     char finding[32] = "";
     if (finding_is_notable(i->finding))
         snprintf(finding, sizeof(finding), " (%s)", finding_rules[i->finding].name);
-    if (effect->u.change.old_state != effect->u.change.new_state || effect->u.change.has_new_finding)
+    if (effect->old_state != effect->new_state || effect->has_new_finding)
         trace(&n->trace, TOPIC_CHANGE, "%s/%s %s%s%s", i->service->name, i->spec->id,
-              instance_state_name(effect->u.change.new_state), finding,
-              i->overlaid != STATE_NONE ? " in the overlay" : "");
+              instance_state_name(effect->new_state), finding, i->overlaid != STATE_NONE ? " in the overlay" : "");
 }
 
 static void on_setting(void *arg, const struct registry_setting *setting)

@@ -90,7 +90,7 @@ static void on_changed(void *arg)
     (void)arg;
 }
 
-static void on_change(void *arg, const struct effect *change)
+static void on_change(void *arg, const struct registry_change *change)
 {
     struct node *n = arg;
     n->all->callbacks.change(n->all->callbacks.arg, n, change);

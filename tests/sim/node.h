@@ -24,7 +24,7 @@ struct node_callbacks { /* Called during a node's event loop iteration. */
     /* The node has received a request from a client or another node. */
     void (*request)(void *arg, struct node *n, const struct event *ev);
     void (*reply)(void *arg, struct node *n, const struct effect *reply); /* The node replies to a client. */
-    void (*change)(void *arg, struct node *n, const struct effect *change);
+    void (*change)(void *arg, struct node *n, const struct registry_change *change);
     void (*log)(void *arg, struct node *n, const char *event, const char *subject, const char *reason);
     /* Optional. Returns the output of a probe that fails, or NULL if it passes. */
     const char *(*probe)(void *arg, const struct node *n, const struct probe_job *job);

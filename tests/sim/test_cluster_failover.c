@@ -49,12 +49,12 @@ static const char *on_probe(void *arg, const struct node *n, const struct probe_
     return NULL;
 }
 
-static void on_change(void *arg, struct node *n, const struct effect *x)
+static void on_change(void *arg, struct node *n, const struct registry_change *x)
 {
     const struct fixture *f = arg;
-    const struct instance_spec *d = x->u.change.old_spec;
+    const struct instance_spec *d = x->old_spec;
     if (d != NULL && !f->is_cut[n->index] && (f->required & 1U << (d->port - 1)) != 0)
-        must(instance_state_is_healthy(x->u.change.new_state));
+        must(instance_state_is_healthy(x->new_state));
 }
 
 static void on_log(void *arg, struct node *n, const char *event, const char *subject, const char *reason)

@@ -227,7 +227,7 @@ static void on_exiting(void *arg, struct node *n)
     s->has_joined = false;
 }
 
-static void on_change(void *arg, struct node *n, const struct effect *change)
+static void on_change(void *arg, struct node *n, const struct registry_change *change)
 {
     const struct server *s = server_of(arg, n);
     if (s->tracker != NULL)

@@ -191,7 +191,7 @@ struct http_server {
 
 /* Call after every registry change. Updates the revisions behind the indexes, the protection log and the ID index.
  * Returns true if the change also affects TOPIC_CATALOG. */
-bool http_server_changed(struct http_server *s, const struct effect *change);
+bool http_server_changed(struct http_server *s, const struct registry_change *change);
 /* Converts a revision to an X-Consul-Index, which is positive and below 10^14. Each revision adds 2. */
 uint64_t http_index(const struct http_server *s, uint64_t revision);
 uint64_t http_latest_index(const struct http_server *s); /* the index of the registry's current revision */

@@ -43,18 +43,18 @@ static void record_protection(struct http_protection_log *g, const struct servic
     memcpy(name, s->name, strlen(s->name) + 1);
 }
 
-bool http_server_changed(struct http_server *s, const struct effect *x)
+bool http_server_changed(struct http_server *s, const struct registry_change *x)
 {
-    enum change_kind kind = x->u.change.kind;
+    enum change_kind kind = x->kind;
     bool has_new_spec =
         kind == CHANGE_REGISTERED || kind == CHANGE_REPLACED || kind == CHANGE_TAGS || kind == CHANGE_OVERRIDDEN;
-    bool is_catalog = has_new_spec || x->u.change.is_removed;
+    bool is_catalog = has_new_spec || x->is_removed;
     if (kind == CHANGE_PROTECTION_STARTED || kind == CHANGE_PROTECTION_ENDED)
-        record_protection(&s->protection_log, x->u.change.service);
+        record_protection(&s->protection_log, x->service);
     if (is_catalog)
-        raise_to(&s->catalog_revision, x->u.change.revision);
-    if (x->u.change.is_removed && x->u.change.service->n_registered == 0)
-        raise_to(&s->removal_revision, x->u.change.revision);
+        raise_to(&s->catalog_revision, x->revision);
+    if (x->is_removed && x->service->n_registered == 0)
+        raise_to(&s->removal_revision, x->revision);
     http_ids_change(s, x);
     return is_catalog;
 }

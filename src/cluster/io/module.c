@@ -479,7 +479,7 @@ static void on_setting(void *self, const struct registry_setting *setting)
 }
 
 /* Called for each change of the registry. Marks the local snapshot as outdated. */
-static void on_change(void *self, const struct effect *change)
+static void on_change(void *self, const struct registry_change *change)
 {
     ((struct local_node *)self)->snapshot.has_changes = true;
 }

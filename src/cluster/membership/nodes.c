@@ -43,7 +43,7 @@ struct membership *membership_new(struct cluster_context *ctx, membership_reache
         return NULL;
     *m = (struct membership){.ctx = ctx, .on_reached = on_reached, .reached_arg = arg};
     list_init(&m->nodes);
-        m->self = node_find_or_add(m, ctx->options.node);
+    m->self = node_find_or_add(m, ctx->options.node);
     if (m->self == NULL) {
         membership_free(m);
         return NULL;

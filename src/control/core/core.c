@@ -147,13 +147,13 @@ static void queue_reply(struct effect *to, const struct effect *from)
 
 /* Passes a change to the probe scheduler and to host name resolution. If either runs out of memory, schedules a full
  * resync of both. */
-static void update_monitoring(struct core *c, const struct effect *change, const struct loop_time *t)
+static void update_monitoring(struct core *c, const struct effect *x, const struct loop_time *t)
 {
     int hosts_rc = 0;
     if (c->deps.host_instances != NULL)
-        hosts_rc = host_instances_effect(c->deps.host_instances, change);
-    suspicions_effect(c->suspicions, change);
-    int health_rc = health_effect(c->deps.health, change, t->now_ms);
+        hosts_rc = host_instances_change(c->deps.host_instances, &x->u.change);
+    suspicions_change(c->suspicions, &x->u.change);
+    int health_rc = health_effect(c->deps.health, x, t->now_ms);
     if (hosts_rc != 0 || health_rc != 0) {
         c->must_resync = true;
         schedule_retry(c, t);
@@ -161,9 +161,9 @@ static void update_monitoring(struct core *c, const struct effect *change, const
 }
 
 /* Saves the health state of a static instance, so that it survives a restart. The result of the write is ignored. */
-static void save_static_health(struct core *c, const struct effect *change)
+static void save_static_health(struct core *c, const struct registry_change *change)
 {
-    const struct instance *i = change->u.change.instance;
+    const struct instance *i = change->instance;
     if (!c->deps.store_vtable->is_durable || i == NULL || registry_file(c->deps.registry, i) == NULL)
         return;
     struct store_op op = {
@@ -171,10 +171,10 @@ static void save_static_health(struct core *c, const struct effect *change)
         .service = i->service->name,
         .id = i->spec->id,
         .spec = i->spec,
-        .state = (uint8_t)(change->u.change.is_removed ? STATE_NONE : instance_own_state(i)),
+        .state = (uint8_t)(change->is_removed ? STATE_NONE : instance_own_state(i)),
         .finding = (uint8_t)instance_own_verdict(i).finding,
         .drains = i->drains,
-        .revision = change->u.change.revision,
+        .revision = change->revision,
     };
     /* If this fails, the instance is in the `starting` state after a restart. */
     (void)c->deps.store_vtable->submit(c->deps.store, &op);
@@ -218,10 +218,10 @@ static void apply_change(struct core *c, const struct effect *x, const struct lo
         return;
     update_monitoring(c, x, t);
     if (c->callbacks.change != NULL)
-        c->callbacks.change(c->callbacks.arg, x);
+        c->callbacks.change(c->callbacks.arg, &x->u.change);
     if (x->u.change.is_quiet)
         return;
-    save_static_health(c, x);
+    save_static_health(c, &x->u.change);
     report_change(c, x, t);
 }
 

@@ -423,12 +423,12 @@ static void contest_tag(struct health *h, const struct instance *new_holder, con
 
 /* For each check tag that the instance has gained in this change, probes the other holders early. Every node sees the
  * change, and probes the holders that it owns. */
-static void contest_new_tags(struct health *h, const struct effect *x, uint64_t now_ms)
+static void contest_new_tags(struct health *h, const struct registry_change *x, uint64_t now_ms)
 {
-    const struct instance_spec *before = x->u.change.old_spec, *after = x->u.change.new_spec;
+    const struct instance_spec *before = x->old_spec, *after = x->new_spec;
     for (size_t k = spec_n_registered_tags(after); k < after->n_tags; k++)
         if (before == NULL || !spec_has_check_tag(before, after->more->tags[k]))
-            contest_tag(h, x->u.change.instance, after->more->tags[k], now_ms);
+            contest_tag(h, x->instance, after->more->tags[k], now_ms);
 }
 
 /* ── registry changes ── */
@@ -437,16 +437,17 @@ int health_effect(struct health *h, const struct effect *x, uint64_t now_ms)
 {
     if (x->type != EFFECT_CHANGE)
         return 0;
-    struct instance *i = x->u.change.instance;
-    if (x->u.change.kind == CHANGE_POLICY && i == NULL)
-        return service_sync(h, x->u.change.service);
+    const struct registry_change *change = &x->u.change;
+    struct instance *i = change->instance;
+    if (change->kind == CHANGE_POLICY && i == NULL)
+        return service_sync(h, change->service);
     if (i == NULL)
         return 0;
-    if (x->u.change.is_removed) {
+    if (change->is_removed) {
         plan_remove(h, i);
         return 0;
     }
-    contest_new_tags(h, x, now_ms);
+    contest_new_tags(h, change, now_ms);
     return plan_sync(h, i);
 }
 

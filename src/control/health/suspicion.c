@@ -298,9 +298,9 @@ static bool needs_watch(const struct instance_spec *d)
     return timeout_s != 0 && timeout_s <= RENEW_TIMEOUT_MAX_S;
 }
 
-void suspicions_effect(struct suspicions *s, const struct effect *change)
+void suspicions_change(struct suspicions *s, const struct registry_change *change)
 {
-    const struct instance *i = change->u.change.instance;
+    const struct instance *i = change->instance;
     if (i == NULL)
         return;
     if (!needs_watch(i->spec)) {

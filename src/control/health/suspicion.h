@@ -34,7 +34,7 @@ struct suspicion_task {
 int suspicions_new(uint64_t seed, struct suspicions **out) MUST_CHECK;
 void suspicions_free(struct suspicions *s); /* Does not access instances. Accepts NULL. */
 /* Follows an EFFECT_CHANGE. If memory runs out, the instance cannot be suspected until its next change. */
-void suspicions_effect(struct suspicions *s, const struct effect *change);
+void suspicions_change(struct suspicions *s, const struct registry_change *change);
 
 /* Identifies the client whose instances have this KEEPER and HOLDER. */
 uint64_t suspicions_client_key(const struct suspicions *s, const char *keeper, const char *holder);

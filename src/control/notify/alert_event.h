@@ -83,7 +83,7 @@ int alert_tracker_new(uint32_t cap, uint64_t hash_key, const struct registry *r,
 void alert_tracker_free(struct alert_tracker *tracker); /* accepts NULL */
 /* Raises or resolves the alerts of the changed instance and of its service. Call for every EFFECT_CHANGE. Changes
  * that are hidden from watchers (is_quiet) update the alerts but are not added to the history. */
-void alert_tracker_change(struct alert_tracker *tracker, const struct effect *change, uint64_t wall_us);
+void alert_tracker_change(struct alert_tracker *tracker, const struct registry_change *change, uint64_t wall_us);
 
 #define CONDITION_ETCD "etcd" /* the subject of an etcd outage */
 

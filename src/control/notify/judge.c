@@ -70,10 +70,10 @@ static bool is_unhealthy(enum instance_state state)
 
 /* Begins the allowance of an instance whose checks start over, and ends it once the instance is no longer waiting for
  * its first success. */
-static void track_allowance(struct allowances *all, const struct effect *x, uint64_t wall_us)
+static void track_allowance(struct allowances *all, const struct registry_change *x, uint64_t wall_us)
 {
-    const struct instance *i = x->u.change.instance;
-    enum instance_state old = x->u.change.old_state;
+    const struct instance *i = x->instance;
+    enum instance_state old = x->old_state;
     struct allowance *a = allowance_of_instance(all, i);
     bool awaits_success = is_unhealthy(i->state) && !i->has_passed;
     if (!awaits_success || is_container(i->spec)) {
@@ -87,7 +87,7 @@ static void track_allowance(struct allowances *all, const struct effect *x, uint
         return;
     char reason[CHECKS_REASON_MAX];
     free(a->reason);
-    a->reason = i->state == STATE_CRITICAL ? strdup(effect_health_reason(x, reason)) : NULL;
+    a->reason = i->state == STATE_CRITICAL ? strdup(change_health_reason(x, reason)) : NULL;
 }
 
 static bool is_starting(const struct alert_tracker *tracker, const struct instance *i)
@@ -159,13 +159,13 @@ void end_loss_if_replaced(struct alert_tracker *tracker, const struct occasion *
 
 /* Chooses the kind of event for a removal. An expiry is a failure outside a drain or maintenance. A crash is one during
  * a drain too, because the agent drains a container that is being killed. */
-static enum alert_kind kind_of_removal(const struct effect *x)
+static enum alert_kind kind_of_removal(const struct registry_change *x)
 {
-    bool was_in_maintenance = x->u.change.old_state == STATE_MAINTENANCE;
-    bool was_drained = x->u.change.old_state == STATE_DRAINING || was_in_maintenance;
-    if (x->u.change.kind == CHANGE_EXPIRED && !was_drained)
+    bool was_in_maintenance = x->old_state == STATE_MAINTENANCE;
+    bool was_drained = x->old_state == STATE_DRAINING || was_in_maintenance;
+    if (x->kind == CHANGE_EXPIRED && !was_drained)
         return ALERT_EXPIRED;
-    if (x->u.change.kind == CHANGE_CRASHED && !was_in_maintenance)
+    if (x->kind == CHANGE_CRASHED && !was_in_maintenance)
         return ALERT_CRASHED;
     return ALERT_REMOVED;
 }
@@ -207,23 +207,23 @@ static void record_crash(struct alert_tracker *tracker, const struct instance *i
         note_predecessor(alert, i);
 }
 
-static void judge_removal(struct alert_tracker *tracker, const struct occasion *o, const struct effect *x)
+static void judge_removal(struct alert_tracker *tracker, const struct occasion *o, const struct registry_change *x)
 {
     struct alert *alert = alerts_find(&tracker->alerts, o->name, o->spec->id);
     struct alert_update update = update_for(o, o->spec->id, kind_of_removal(x));
-    bool was_healthy = !is_unhealthy(x->u.change.old_state);
+    bool was_healthy = !is_unhealthy(x->old_state);
     update.spec = o->spec;
     update.is_unregistered = true;
-    update.is_automatic_removal = x->u.change.kind == CHANGE_REMOVED || x->u.change.kind == CHANGE_EXPIRED;
+    update.is_automatic_removal = x->kind == CHANGE_REMOVED || x->kind == CHANGE_EXPIRED;
     update.n_expected = MAX(o->service->n_healthy + was_healthy, 1U);
     struct alert_group *group = alerts_find_group(&tracker->alerts, o->name);
     if (group != NULL && alert_kind_is_loss(update.event.kind))
         group->has_outlived_losses = false;
     if (update.event.kind == ALERT_CRASHED) {
-        record_crash(tracker, x->u.change.instance, alert, update);
+        record_crash(tracker, x->instance, alert, update);
         return;
     }
-    if (update.event.kind == ALERT_REMOVED && x->u.change.kind == CHANGE_EXPIRED)
+    if (update.event.kind == ALERT_REMOVED && x->kind == CHANGE_EXPIRED)
         update.event.reason = "its lease expired during a drain";
     alert = update_alert(tracker, alert, &update);
     if (is_raised(alert)) /* The replacement may have come first. */
@@ -314,16 +314,16 @@ static bool await_tag(struct alert_tracker *tracker, const struct occasion *o, c
 
 /* Raises an alert for each check tag that has lost its last holder by this change, unless that is a drain or a restart.
  * A tag that no instance has ever had, such as `replica` on a single database server, raises none. */
-static void judge_former_tags(struct alert_tracker *tracker, const struct occasion *o, const struct effect *x)
+static void judge_former_tags(struct alert_tracker *tracker, const struct occasion *o, const struct registry_change *x)
 {
-    const struct instance_spec *old = x->u.change.old_spec;
-    if (old == NULL && x->u.change.new_state == STATE_CRITICAL) /* It is restored, perhaps as a last resort. */
-        old = x->u.change.new_spec;
-    enum instance_state state = x->u.change.new_state;
+    const struct instance_spec *old = x->old_spec;
+    if (old == NULL && x->new_state == STATE_CRITICAL) /* It is restored, perhaps as a last resort. */
+        old = x->new_spec;
+    enum instance_state state = x->new_state;
     bool is_paused = kind_of_state[state] == ALERT_REMOVED || state == STATE_STARTING;
-    if (old == NULL || (is_paused && !x->u.change.is_removed))
+    if (old == NULL || (is_paused && !x->is_removed))
         return;
-    bool is_clean_stop = x->u.change.is_removed && kind_of_removal(x) == ALERT_REMOVED;
+    bool is_clean_stop = x->is_removed && kind_of_removal(x) == ALERT_REMOVED;
     for (size_t k = spec_n_registered_tags(old); k < old->n_tags; k++)
         if (!is_clean_stop || !await_tag(tracker, o, old->more->tags[k]))
             update_tag_alert(tracker, o, old->more->tags[k]);
@@ -489,18 +489,18 @@ void judge_service(struct alert_tracker *tracker, const struct occasion *o)
 
 /* Updates the alert of an instance that is still registered. If it has become healthy, it may replace lost instances,
  * unless it was lost itself. */
-static void judge_change(struct alert_tracker *tracker, const struct occasion *o, const struct effect *x)
+static void judge_change(struct alert_tracker *tracker, const struct occasion *o, const struct registry_change *x)
 {
     char reason[CHECKS_REASON_MAX] = "";
-    const struct instance *i = x->u.change.instance;
+    const struct instance *i = x->instance;
     const struct alert_event *latest = alert_latest(tracker, o->name, i->spec->id);
     bool is_back = latest != NULL && alert_kind_is_loss(latest->kind);
     if (i->state == STATE_CRITICAL || i->state == STATE_HELD)
-        effect_health_reason(x, reason);
+        change_health_reason(x, reason);
     judge_instance(tracker, o, i, reason);
 
     struct alert_group *group = alerts_find_group(&tracker->alerts, o->name);
-    bool has_become_healthy = instance_is_healthy(i) && !instance_state_is_healthy(x->u.change.old_state);
+    bool has_become_healthy = instance_is_healthy(i) && !instance_state_is_healthy(x->old_state);
     if (group == NULL || !has_become_healthy || is_back)
         return;
     LIST_FOR_EACH_SAFE (struct alert, lost, &group->losses, in_group)
@@ -508,41 +508,40 @@ static void judge_change(struct alert_tracker *tracker, const struct occasion *o
 }
 
 /* Returns true if the change leaves a registered instance critical. */
-static bool is_critical_change(const struct effect *x)
+static bool is_critical_change(const struct registry_change *x)
 {
-    const struct instance *i = x->u.change.instance;
-    return i != NULL && !x->u.change.is_removed && i->state == STATE_CRITICAL;
+    const struct instance *i = x->instance;
+    return i != NULL && !x->is_removed && i->state == STATE_CRITICAL;
 }
 
-void alert_tracker_change(struct alert_tracker *tracker, const struct effect *change, uint64_t wall_us)
+void alert_tracker_change(struct alert_tracker *tracker, const struct registry_change *change, uint64_t wall_us)
 {
-    bool has_expired_in_maintenance =
-        change->u.change.kind == CHANGE_EXPIRED && change->u.change.old_state == STATE_MAINTENANCE;
+    bool has_expired_in_maintenance = change->kind == CHANGE_EXPIRED && change->old_state == STATE_MAINTENANCE;
     struct occasion o = {
-        .service = change->u.change.service,
-        .spec = change->u.change.is_removed ? change->u.change.old_spec : change->u.change.new_spec,
-        .revision = change->u.change.revision,
+        .service = change->service,
+        .spec = change->is_removed ? change->old_spec : change->new_spec,
+        .revision = change->revision,
         .wall_us = wall_us,
-        .is_quiet = change->u.change.is_quiet,
+        .is_quiet = change->is_quiet,
         /* These raise no alert, but `rollcall explain` must still know the service afterwards. */
-        .is_automatic_removal = change->u.change.kind == CHANGE_REMOVED || has_expired_in_maintenance,
-        .is_removed_by_check = change->u.change.kind == CHANGE_REMOVED,
+        .is_automatic_removal = change->kind == CHANGE_REMOVED || has_expired_in_maintenance,
+        .is_removed_by_check = change->kind == CHANGE_REMOVED,
     };
     CSTR_COPY(o.name, o.service->name);
     char reason[CHECKS_REASON_MAX], failure[REASON_MAX];
     if (is_critical_change(change) && o.service->n_healthy == 0) {
-        describe_failure(o.spec, effect_health_reason(change, reason), failure);
+        describe_failure(o.spec, change_health_reason(change, reason), failure);
         o.failure = failure;
     }
-    if (change->u.change.instance != NULL && spec_is_from_consul(o.spec)) {
+    if (change->instance != NULL && spec_is_from_consul(o.spec)) {
         /* Consul's own monitoring covers it. It only counts towards the alerts that its service has anyway. */
         if (o.service->policy.min_instances == 0 && alerts_find_group(&tracker->alerts, o.name) == NULL)
             return;
-    } else if (change->u.change.instance != NULL) {
-        bool is_stopped = change->u.change.is_removed || kind_of_state[change->u.change.new_state] == ALERT_REMOVED;
-        o.has_abandoned_start = is_stopped && is_unhealthy(change->u.change.old_state);
+    } else if (change->instance != NULL) {
+        bool is_stopped = change->is_removed || kind_of_state[change->new_state] == ALERT_REMOVED;
+        o.has_abandoned_start = is_stopped && is_unhealthy(change->old_state);
         track_allowance(&tracker->allowances, change, wall_us);
-        if (change->u.change.is_removed)
+        if (change->is_removed)
             judge_removal(tracker, &o, change);
         else
             judge_change(tracker, &o, change);

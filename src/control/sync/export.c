@@ -158,21 +158,21 @@ static void sync_instance(struct export *x, const struct instance *i)
     update_keys(x, i->service, i->spec->id, is_exported ? i->spec : NULL);
 }
 
-void export_change(struct export *x, const struct effect *change)
+void export_change(struct export *x, const struct registry_change *change)
 {
     if (!x->is_writer)
         return;
-    const struct instance *i = change->u.change.instance;
-    const struct instance_spec *old = change->u.change.old_spec;
-    const struct name_tally *tally = &change->u.change.service->tally;
+    const struct instance *i = change->instance;
+    const struct instance_spec *old = change->old_spec;
+    const struct name_tally *tally = &change->service->tally;
     bool may_move_others = tally->n[GRADE_DOUBTFUL] + tally->n[GRADE_LAST_RESORT] > 0; /* The name chooses anew. */
     if (i == NULL || may_move_others)
         x->next_walk_ms = 0;
     if (i == NULL)
         return;
-    if (change->u.change.is_removed) {
+    if (change->is_removed) {
         if (old != NULL)
-            update_keys(x, change->u.change.service, old->id, NULL);
+            update_keys(x, change->service, old->id, NULL);
     } else if (i->spec != NULL) {
         sync_instance(x, i);
     }

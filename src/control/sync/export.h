@@ -46,7 +46,7 @@ int export_new(const struct export_options *o, const struct export_sink *sink, s
 void export_free(struct export *x);
 /* Updates the desired keys for an EFFECT_CHANGE that the registry has applied. A change of a whole service schedules a
  * full scan. Does nothing unless this process is the writer. */
-void export_change(struct export *x, const struct effect *change);
+void export_change(struct export *x, const struct registry_change *change);
 /* Runs the due work: scans the registry, maintains the etcd lease and sends a batch of keys. `is_writer` is true if
  * this process is the one that writes the keys. Becoming the writer starts a full scan, and ceasing to be it drops the
  * local state. */

@@ -18,38 +18,32 @@ void revision_advance(struct registry *r, uint64_t from_store)
     r->revision = MAX(from_store, r->revision + 1);
 }
 
-struct effect *change_add(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
-                          enum instance_state old_state)
+struct registry_change *change_add(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
+                                   enum instance_state old_state)
 {
-    struct effect *at = effects_add(out, EFFECT_CHANGE);
+    struct registry_change *change = &effects_add(out, EFFECT_CHANGE)->u.change;
     e->pub.revision = r->revision;
     e->pub.service->revision = r->revision;
-    at->u.change.kind = kind;
-    at->u.change.service = e->pub.service;
-    at->u.change.instance = &e->pub;
-    at->u.change.old_spec = e->pub.spec;
-    at->u.change.new_spec = e->pub.spec;
-    at->u.change.reason = NULL;
-    at->u.change.actor = NULL;
-    at->u.change.old_state = old_state;
-    at->u.change.new_state = e->pub.state;
-    at->u.change.revision = r->revision;
-    at->u.change.is_quiet = false;
-    at->u.change.has_new_finding = false;
-    at->u.change.is_removed = false;
-    at->u.change.is_service_removed = false;
-    return at;
+    *change = (struct registry_change){.kind = kind,
+                                       .service = e->pub.service,
+                                       .instance = &e->pub,
+                                       .old_spec = e->pub.spec,
+                                       .new_spec = e->pub.spec,
+                                       .old_state = old_state,
+                                       .new_state = e->pub.state,
+                                       .revision = r->revision};
+    return change;
 }
 
-struct effect *change_add_local(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
-                                enum instance_state old)
+struct registry_change *change_add_local(struct registry *r, struct effects *out, struct entry *e,
+                                         enum change_kind kind, enum instance_state old)
 {
     uint64_t revision = e->pub.revision;
     r->local_revision = ++r->revision;
-    struct effect *at = change_add(r, out, e, kind, old);
+    struct registry_change *change = change_add(r, out, e, kind, old);
     if (r->options.is_shared)
         e->pub.revision = revision;
-    return at;
+    return change;
 }
 
 void registry_count_quiet_change(struct registry *r)
@@ -57,15 +51,13 @@ void registry_count_quiet_change(struct registry *r)
     r->counts.quiet_changes++;
 }
 
-struct effect *service_changed(struct registry *r, struct service_entry *s, enum change_kind kind, struct effects *out)
+struct registry_change *service_changed(struct registry *r, struct service_entry *s, enum change_kind kind,
+                                        struct effects *out)
 {
-    struct effect *at = effects_add(out, EFFECT_CHANGE);
+    struct registry_change *change = &effects_add(out, EFFECT_CHANGE)->u.change;
     r->counts.quiet_changes++;
-    memset(&at->u.change, 0, sizeof(at->u.change));
-    at->u.change.kind = kind;
-    at->u.change.service = &s->pub;
-    at->u.change.revision = r->revision;
-    return at;
+    *change = (struct registry_change){.kind = kind, .service = &s->pub, .revision = r->revision};
+    return change;
 }
 
 /* ── revisions in a cluster ── */
@@ -92,17 +84,19 @@ void replica_close_gap(struct registry *r, struct effects *out)
 
 /* Returns whether watchers should see a change. They do not see a CHANGE_STATE that leaves the verdict as it was, which
  * reports only a new owning node. */
-static bool is_visible(const struct effect *x)
+static bool is_visible(const struct registry_change *x)
 {
-    bool has_new_verdict = x->u.change.old_state != x->u.change.new_state || x->u.change.has_new_finding;
-    return x->u.change.kind != CHANGE_STATE || has_new_verdict;
+    bool has_new_verdict = x->old_state != x->new_state || x->has_new_finding;
+    return x->kind != CHANGE_STATE || has_new_verdict;
 }
 
 void replica_finish_write(struct registry *r, struct effects *out, size_t from)
 {
-    for (size_t i = from; i < out->n; i++)
-        if (out->items[i].type == EFFECT_CHANGE && out->items[i].u.change.instance != NULL)
-            out->items[i].u.change.is_quiet = r->has_gap || !is_visible(&out->items[i]);
+    for (size_t i = from; i < out->n; i++) {
+        struct effect *x = &out->items[i];
+        if (x->type == EFFECT_CHANGE && x->u.change.instance != NULL)
+            x->u.change.is_quiet = r->has_gap || !is_visible(&x->u.change);
+    }
     if (r->has_gap && !r->is_paused)
         replica_close_gap(r, out);
 }

@@ -8,16 +8,17 @@
  * `from_store` if that is higher. Does nothing in a cluster. */
 void revision_advance(struct registry *r, uint64_t from_store);
 /* Stamps the entry and its service with the current revision, and appends an EFFECT_CHANGE from `old_state` to the
- * entry's state. Returns the effect, in which both specs are the current one, for the caller to adjust. */
-struct effect *change_add(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
-                          enum instance_state old_state);
+ * entry's state. Returns the change, in which both specs are the current one, for the caller to adjust. */
+struct registry_change *change_add(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
+                                   enum instance_state old_state);
 /* Like change_add, for a change that only this node makes and that is not stored. It first increments the registry's
  * revision. In a cluster, the instance keeps its own revision, because the next write compares that with the
  * store's. */
-struct effect *change_add_local(struct registry *r, struct effects *out, struct entry *e, enum change_kind kind,
-                                enum instance_state old);
+struct registry_change *change_add_local(struct registry *r, struct effects *out, struct entry *e,
+                                         enum change_kind kind, enum instance_state old);
 /* Appends an EFFECT_CHANGE for a service as a whole, and returns it. The revision does not advance. */
-struct effect *service_changed(struct registry *r, struct service_entry *s, enum change_kind kind, struct effects *out);
+struct registry_change *service_changed(struct registry *r, struct service_entry *s, enum change_kind kind,
+                                        struct effects *out);
 
 /* Updates a cluster node's revision before it applies a write that the store committed at `revision`. Watchers need
  * increasing revisions, so the node takes the store's number if it is higher, or the next free one if unstored local

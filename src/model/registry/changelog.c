@@ -275,22 +275,22 @@ static struct change describe(const struct service *s, const struct instance_spe
                            .check_tags = spec_check_tags(spec, text->check_tags)};
 }
 
-static void record_instance(struct changelog *c, const struct effect *x, uint64_t wall_us)
+static void record_instance(struct changelog *c, const struct registry_change *x, uint64_t wall_us)
 {
-    const struct instance_spec *spec = x->u.change.new_spec;
+    const struct instance_spec *spec = x->new_spec;
     struct change_text text;
     char by[ACTOR_TEXT_MAX];
 
     if (spec == NULL)
-        spec = x->u.change.old_spec;
-    struct change change = describe(x->u.change.service, spec, &text);
-    change.revision = x->u.change.revision;
+        spec = x->old_spec;
+    struct change change = describe(x->service, spec, &text);
+    change.revision = x->revision;
     change.wall_us = wall_us;
-    change.actor = actor_format(x->u.change.actor, by);
-    change.kind = x->u.change.kind;
-    change.old_state = x->u.change.old_state;
-    change.new_state = x->u.change.new_state;
-    change.owner = owner_of(&change, x->u.change.actor, spec);
+    change.actor = actor_format(x->actor, by);
+    change.kind = x->kind;
+    change.old_state = x->old_state;
+    change.new_state = x->new_state;
+    change.owner = owner_of(&change, x->actor, spec);
     append(c, &change);
 }
 
@@ -315,7 +315,7 @@ void changelog_record(struct changelog *c, const struct effect *x, uint64_t wall
     if (x->type == EFFECT_SETTING)
         record_setting(c, &x->u.setting, wall_us);
     else if (x->type == EFFECT_CHANGE && x->u.change.instance != NULL)
-        record_instance(c, x, wall_us);
+        record_instance(c, &x->u.change, wall_us);
 }
 
 /* ── reading ── */

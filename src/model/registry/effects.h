@@ -32,6 +32,27 @@ enum change_kind {
 };
 const char *change_kind_name(enum change_kind k); /* Returns a name such as "registered". */
 
+/* A change of an instance or a service. */
+struct registry_change {
+    enum change_kind kind;
+    struct service *service;
+    /* NULL for a change to a whole service. If `is_removed` is set, the next step frees the instance. */
+    struct instance *instance;
+    /* Either may be NULL. Take a reference to use a spec after the next step. */
+    struct instance_spec *old_spec, *new_spec;
+    const char *reason;        /* Check failure reported by the remote node that owns the instance, or NULL. */
+    const struct actor *actor; /* Valid until the next step. */
+    enum instance_state old_state, new_state;
+    uint64_t revision;
+    /* Not reported to watchers, for example an ownership change or a change that EFFECT_GAP covers. */
+    bool is_quiet;
+    bool has_new_finding; /* The grade may have changed, even if the state has not. */
+    bool is_removed;      /* The instance is no longer registered. */
+    /* The service no longer exists, and the publisher must clear service->publish. The next step frees the
+     * struct, unless an ID blocked by HOLD keeps it alive for possible reuse. */
+    bool is_service_removed;
+};
+
 /* The pointers are valid until the next step. */
 struct setting_change {
     const struct registry_setting *setting; /* The new value, or the deletion. */
@@ -54,25 +75,7 @@ struct effect {
             const char *text;           /* Error message if code != 0, valid until effects_clear or effects_fini. */
         } reply;
         struct store_op persist; /* Its pointers are valid only until the next step. */
-        struct {
-            enum change_kind kind;
-            struct service *service;
-            /* NULL for a change to a whole service. If `is_removed` is set, the next step frees the instance. */
-            struct instance *instance;
-            /* Either may be NULL. Take a reference to use a spec after the next step. */
-            struct instance_spec *old_spec, *new_spec;
-            const char *reason;        /* Check failure reported by the remote node that owns the instance, or NULL. */
-            const struct actor *actor; /* Valid until the next step. */
-            enum instance_state old_state, new_state;
-            uint64_t revision;
-            /* Not reported to watchers, for example an ownership change or a change that EFFECT_GAP covers. */
-            bool is_quiet;
-            bool has_new_finding; /* The grade may have changed, even if the state has not. */
-            bool is_removed;      /* The instance is no longer registered. */
-            /* The service no longer exists, and the publisher must clear service->publish. The next step frees the
-             * struct, unless an ID blocked by HOLD keeps it alive for possible reuse. */
-            bool is_service_removed;
-        } change;
+        struct registry_change change;
         struct setting_change setting;
         struct {
             struct instance *instance;
@@ -84,9 +87,9 @@ struct effect {
     } u;
 };
 
-/* Explains the health of the instance in an EFFECT_CHANGE: the reason that its owning node gave, the name or condition
+/* Explains the health of a changed instance: the reason that its owning node gave, the name or condition
  * of that node, or else the worst local check and its output. Returns `out`, which may be empty. */
-char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_MAX]);
+char *change_health_reason(const struct registry_change *change, char out[CHECKS_REASON_MAX]);
 
 struct effect_texts;
 

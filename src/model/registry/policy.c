@@ -324,8 +324,8 @@ static void apply_plan(struct registry *r, struct policy_plan *p, uint64_t now_m
     if (does_exist && !did_exist)
         service_move_to_end(r, s);
     if (did_exist || does_exist) {
-        struct effect *change = service_changed(r, s, CHANGE_POLICY, out);
-        change->u.change.is_service_removed = !does_exist;
+        struct registry_change *change = service_changed(r, s, CHANGE_POLICY, out);
+        change->is_service_removed = !does_exist;
     }
     if (is_protection_new)
         replace_protection(r, p, is_threshold_new, now_ms, out);

@@ -82,11 +82,11 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     address_set_unref(old);
     entry_set_unresolved(r, e, is_unresolved);
     (void)override_refresh(r, e, NULL, now_ms, out); /* Its effects are reserved. */
-    struct effect *at = service_changed(r, service_of(e), CHANGE_RESOLVED, out);
-    at->u.change.instance = &e->pub;
-    at->u.change.old_spec = at->u.change.new_spec = e->pub.spec;
-    at->u.change.old_state = at->u.change.new_state = e->pub.state;
-    at->u.change.is_quiet = true;
+    struct registry_change *change = service_changed(r, service_of(e), CHANGE_RESOLVED, out);
+    change->instance = &e->pub;
+    change->old_spec = change->new_spec = e->pub.spec;
+    change->old_state = change->new_state = e->pub.state;
+    change->is_quiet = true;
     protection_update(r, service_of(e), false, now_ms, out);
     return 0;
 }

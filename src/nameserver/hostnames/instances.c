@@ -483,15 +483,13 @@ static int sync_instance(struct host_instances *r, struct instance *i, bool is_r
     return add_entry(r, i);
 }
 
-int host_instances_effect(struct host_instances *r, const struct effect *effect)
+int host_instances_change(struct host_instances *r, const struct registry_change *change)
 {
-    if (effect->type != EFFECT_CHANGE)
-        return 0;
     if (r->targets.len > 0)
-        list_splice(&r->changed, list_of_service(r, effect->u.change.service->folded));
-    if (effect->u.change.instance == NULL)
+        list_splice(&r->changed, list_of_service(r, change->service->folded));
+    if (change->instance == NULL)
         return 0;
-    return sync_instance(r, effect->u.change.instance, effect->u.change.is_removed);
+    return sync_instance(r, change->instance, change->is_removed);
 }
 
 int host_instances_resync(struct host_instances *r, const struct registry *registry)

@@ -1,7 +1,7 @@
 /* Tracks the instances that are registered by host name, and passes the addresses of those names to the registry. A
  * name in a local domain is resolved from the published data, and any other through the resolver cache.
  *
- *     EFFECT_CHANGE ──► host_instances_effect ──┬──► host_instances_resolve ──► host_instances_peek ──► EVENT_RESOLVED
+ *     EFFECT_CHANGE ──► host_instances_change ──┬──► host_instances_resolve ──► host_instances_peek ──► EVENT_RESOLVED
  *     the cache has a new result ───────────────┘
  *
  * Control thread only. */
@@ -19,9 +19,9 @@ struct host_instances;
 int host_instances_new(struct host_cache *hosts, const struct publisher *p, struct registry *registry, uint64_t key,
                        struct host_instances **out) MUST_CHECK;
 void host_instances_free(struct host_instances *r); /* Accepts NULL. Does not access the registry. */
-/* Takes note of an EFFECT_CHANGE, for the instance's own host name and for the names that lead to its service. Ignores
- * other effects. After ERR_NOMEM the instance is not tracked until host_instances_resync. */
-int host_instances_effect(struct host_instances *r, const struct effect *x) MUST_CHECK;
+/* Takes note of a change, for the instance's own host name and for the names that lead to its service. After
+ * ERR_NOMEM the instance is not tracked until host_instances_resync. */
+int host_instances_change(struct host_instances *r, const struct registry_change *change) MUST_CHECK;
 /* Checks that every instance is tracked, to recover from an allocation failure. On ERR_NOMEM, retry later. */
 int host_instances_resync(struct host_instances *r, const struct registry *registry) MUST_CHECK;
 /* Returns true if host_instances_resolve or host_instances_peek has something to do. */

@@ -84,12 +84,12 @@ static void request_sync(struct publisher *p, struct pub_name *head)
 
 /* Applies a change of one instance to the member lists. A deregistration also lowers its region's baseline weight. If
  * memory runs out, the next flush catches up. */
-static void effect_instance(struct publisher *p, struct pub_name *head, const struct effect *x)
+static void effect_instance(struct publisher *p, struct pub_name *head, const struct registry_change *x)
 {
-    struct instance *i = x->u.change.instance;
-    if (x->u.change.kind == CHANGE_DEREGISTERED)
+    struct instance *i = x->instance;
+    if (x->kind == CHANGE_DEREGISTERED)
         pub_regions_deregistered(p, i);
-    if (x->u.change.is_removed || i->spec == NULL) /* A later effect of the same step may report the removal. */
+    if (x->is_removed || i->spec == NULL) /* A later effect of the same step may report the removal. */
         pub_instance_remove(p, i);
     else if (pub_instance_update(p, head, i) != 0)
         request_sync(p, head);
@@ -97,10 +97,10 @@ static void effect_instance(struct publisher *p, struct pub_name *head, const st
 
 /* Handles a service-level change: creation, a new policy, shadowing by a static name, or protection mode. Queues the
  * service's names to be published again. */
-static void effect_service(struct publisher *p, struct pub_name *head, const struct effect *x)
+static void effect_service(struct publisher *p, struct pub_name *head, const struct registry_change *x)
 {
     const struct member_list *list = name_list(&head->shared);
-    bool is_policy = x->u.change.kind == CHANGE_POLICY;
+    bool is_policy = x->kind == CHANGE_POLICY;
     bool has_same_visibility = list != NULL && list->is_hidden == head->service->is_hidden;
     /* A reload may change the policy of every service, so that alone is published in the background. */
     if (!is_policy || !has_same_visibility)
@@ -114,20 +114,20 @@ static void effect_service(struct publisher *p, struct pub_name *head, const str
 
 /* Applies a change of an instance or a service. If the service leaves the registry with it, records whether it failed
  * and queues its names for removal. If memory runs out, the next flush catches up. */
-static void effect_change(struct publisher *p, const struct effect *x)
+static void effect_change(struct publisher *p, const struct registry_change *x)
 {
-    struct service *service = x->u.change.service;
+    struct service *service = x->service;
     struct pub_name *head = pub_service_ensure_name(p, service);
     if (head == NULL) { /* Out of memory. No instance of this service has a member, so nothing needs undoing. */
         p->needs_sync = true;
         return;
     }
-    if (x->u.change.instance != NULL)
+    if (x->instance != NULL)
         effect_instance(p, head, x);
     else
         effect_service(p, head, x);
-    if (x->u.change.is_service_removed) {
-        pub_failed_update(p, head->shared.label, x->u.change.kind);
+    if (x->is_service_removed) {
+        pub_failed_update(p, head->shared.label, x->kind);
         service->publish = NULL;
         head->service = NULL;
         pub_service_mark_dirty(p, head);
@@ -138,7 +138,7 @@ void publish_effect(struct publisher *p, const struct effect *x)
 {
     if (x->type == EFFECT_CHANGE) {
         p->serial.is_outdated = true;
-        effect_change(p, x);
+        effect_change(p, &x->u.change);
     } else if (x->type == EFFECT_LEASE) {
         const struct instance *i = x->u.lease.instance;
         if (i->publish != NULL && i->spec != NULL)

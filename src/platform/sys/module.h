@@ -124,7 +124,7 @@ struct module {
     void (*reloaded)(void *self, const struct module_settings *settings);
 
     void (*on_event)(void *self, enum module_event event);
-    void (*on_change)(void *self, const struct effect *change); /* receives every registry change, unfiltered */
+    void (*on_change)(void *self, const struct registry_change *change);    /* receives every change, unfiltered */
     void (*on_setting)(void *self, const struct registry_setting *setting); /* the same for settings */
     /* Receives the token set after the start and after each change. The previous one is valid until it returns. */
     void (*on_tokens)(void *self, const struct access_tokens *tokens);

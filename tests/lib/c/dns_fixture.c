@@ -51,7 +51,7 @@ static size_t apply_effects(struct dns_fixture *s)
             if (s->fail_effects_at != 0)
                 s->heap->reset();
             if (x->type == EFFECT_CHANGE && s->change != NULL)
-                s->change(s->change_arg, x);
+                s->change(s->change_arg, &x->u.change);
             break;
         case EFFECT_REPLY:
             s->code = x->u.reply.code;

@@ -61,8 +61,8 @@ struct dns_fixture {
     struct effects effects;
     struct zone *zones[DNS_FIXTURE_DOMAINS];
     uint64_t now_ms;
-    int code;                                          /* Result code of the registry's latest reply. */
-    void (*change)(void *arg, const struct effect *x); /* Optional callback for each EFFECT_CHANGE. */
+    int code;                                                   /* Result code of the registry's latest reply. */
+    void (*change)(void *arg, const struct registry_change *x); /* Optional callback for each EFFECT_CHANGE. */
     void *change_arg;
     /* Allocation failure injection; requires `heap`. The n-th allocation (counted from 1) fails while an effect is
      * published or the publisher is configured; 0 disables this. fail_configure_at is reset to 0 if configuring made

@@ -58,7 +58,7 @@ static void on_changed(void *arg)
 {
 }
 
-static void on_change(void *arg, const struct effect *x)
+static void on_change(void *arg, const struct registry_change *x)
 {
     struct http_fixture *w = arg;
     alert_tracker_change(w->alert_events, x, w->time.wall_us);

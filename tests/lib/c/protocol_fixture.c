@@ -197,7 +197,7 @@ static void on_changed(void *arg)
 {
 }
 
-static void on_change(void *arg, const struct effect *change)
+static void on_change(void *arg, const struct registry_change *change)
 {
     struct protocol_fixture *w = arg;
     alert_tracker_change(w->alert_events, change, w->time.wall_us);

@@ -173,7 +173,7 @@ void script_flush_effects(struct registry_fixture *w)
     for (size_t i = 0; i < w->effects.n; i++) {
         const struct effect *x = &w->effects.items[i];
         if (x->type == EFFECT_CHANGE && w->change != NULL)
-            w->change(x);
+            w->change(&x->u.change);
         if (x->type == EFFECT_PERSIST)
             queue_op(w, &x->u.persist);
         if ((x->type == EFFECT_PERSIST && w->store == FAKE_STORE_OK) || (x->type == EFFECT_LEASE && w->is_quiet))

@@ -71,7 +71,8 @@ struct registry_fixture {
     struct owner owners[REGISTRY_FIXTURE_OWNERS]; /* The other nodes, in cluster mode. */
     int owner_code; /* Result that other nodes return for proxied requests; ERR_UNAVAILABLE makes them unreachable. */
     struct effects effects;
-    void (*change)(const struct effect *change); /* Optional; gets each registry change, as in control/core/core.h. */
+    void (*change)(
+        const struct registry_change *change); /* Optional; gets each registry change, as in control/core/core.h. */
     struct buf out;
     bool is_quiet;
     /* If set, each registry step is repeated with successive allocations failing until it succeeds. Requires

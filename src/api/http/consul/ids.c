@@ -264,18 +264,18 @@ static void remember_removal(const struct http_server *s, struct instance_spec *
     s->ids->removals[removal.host_and_id % N_REMOVALS] = removal;
 }
 
-void http_ids_change(const struct http_server *s, const struct effect *change)
+void http_ids_change(const struct http_server *s, const struct registry_change *change)
 {
     struct http_ids *ids = s->ids;
-    struct instance *i = change->u.change.instance;
-    bool is_removed = change->u.change.is_removed;
-    bool has_new_spec = change->u.change.old_spec != change->u.change.new_spec;
+    struct instance *i = change->instance;
+    bool is_removed = change->is_removed;
+    bool has_new_spec = change->old_spec != change->new_spec;
     if (i == NULL || (!has_new_spec && !is_removed))
         return;
     for (struct consul_id_entry *e = entry_of(ids, i); e != NULL; e = entry_of(ids, i))
         drop(ids, e);
     if (is_removed)
-        remember_removal(s, change->u.change.old_spec);
+        remember_removal(s, change->old_spec);
     else
         index_instance(ids, i);
 }

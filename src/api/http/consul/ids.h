@@ -25,7 +25,7 @@ struct http_ids;
 int http_ids_new(struct registry *registry, uint64_t key, struct http_ids **out) MUST_CHECK;
 void http_ids_free(struct http_ids *ids); /* accepts NULL */
 /* Call for every applied registry change. Updates the entries of an instance that has a new spec or was removed. */
-void http_ids_change(const struct http_server *s, const struct effect *change);
+void http_ids_change(const struct http_server *s, const struct registry_change *change);
 
 /* Returns the instance with this ServiceID on `node`, or NULL. A NULL node means the agent that the request addresses.
  * Services that the client may write take precedence, but the caller must still check its rights. */

@@ -135,7 +135,7 @@ static void each_client(const void *self, access_client_fn *visit, void *arg)
     httpd_each_client(((const struct http_state *)self)->httpd, visit, arg);
 }
 
-static void on_change(void *self, const struct effect *change)
+static void on_change(void *self, const struct registry_change *change)
 {
     httpd_change(((struct http_state *)self)->httpd, change);
 }

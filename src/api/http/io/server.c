@@ -125,11 +125,11 @@ void httpd_nodes_changed(struct httpd *h)
     http_waiters_changed(&h->waiters, "", true); /* No service has changed, but the catalog has. */
 }
 
-void httpd_change(struct httpd *h, const struct effect *x)
+void httpd_change(struct httpd *h, const struct registry_change *x)
 {
     char folded[SERVICE_NAME_MAX + 1];
     bool is_catalog = http_server_changed(&h->server, x);
-    http_waiters_changed(&h->waiters, label_fold(x->u.change.service->name, folded), is_catalog);
+    http_waiters_changed(&h->waiters, label_fold(x->service->name, folded), is_catalog);
 }
 
 void httpd_setting_changed(struct httpd *h, const struct registry_setting *setting)

@@ -61,7 +61,7 @@ void httpd_finish(struct httpd *h);
 
 /* Updates the indexes and wakes the affected waiting requests. Call it for every registry change, even one that is not
  * reported to watchers. */
-void httpd_change(struct httpd *h, const struct effect *change);
+void httpd_change(struct httpd *h, const struct registry_change *change);
 void httpd_setting_changed(struct httpd *h, const struct registry_setting *setting); /* wakes the event streams */
 void httpd_nodes_changed(struct httpd *h); /* wakes the blocking queries that list nodes */
 /* Closes connections whose deadline has passed, schedules the requests whose wait has ended (unless the server is

@@ -11,20 +11,20 @@
 #include "model/registry/setting/value.h"
 
 /* Writes the reason for a flap suppression to `out`, with its count and the check's message, and returns `out`. */
-static const char *suppression_reason(const struct effect *x, char out[CHECKS_REASON_MAX])
+static const char *suppression_reason(const struct registry_change *x, char out[CHECKS_REASON_MAX])
 {
     char health[CHECKS_REASON_MAX];
     snprintf(out, CHECKS_REASON_MAX, "flapping, consecutive suppression %u; %.120s",
-             x->u.change.instance->checks->n_suppressions, effect_health_reason(x, health));
+             x->instance->checks->n_suppressions, change_health_reason(x, health));
     return out;
 }
 
 /* Returns the reason for a state change: a DRAIN command, lease expiry, flap suppression or a check result. */
-static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_MAX])
+static const char *state_reason(const struct registry_change *x, char out[CHECKS_REASON_MAX])
 {
-    const struct instance *i = x->u.change.instance;
-    enum instance_state old_state = x->u.change.old_state;
-    enum instance_state new_state = x->u.change.new_state;
+    const struct instance *i = x->instance;
+    enum instance_state old_state = x->old_state;
+    enum instance_state new_state = x->new_state;
     if (i->drains != 0)
         return "DRAIN";
     bool was_in_maintenance = old_state == STATE_MAINTENANCE;
@@ -32,7 +32,7 @@ static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_M
     if (was_in_maintenance != is_in_maintenance)
         return i->is_host_drained ? "HOST DRAIN" : "HOST OFF";
     if (i->owner != NULL)
-        return effect_health_reason(x, out);
+        return change_health_reason(x, out);
     if (new_state == STATE_LOST) {
         if (instance_is_retained(i))
             return "lease expired; the instance is retained for protect_time";
@@ -42,7 +42,7 @@ static const char *state_reason(const struct effect *x, char out[CHECKS_REASON_M
         return suppression_reason(x, out);
     if (old_state == STATE_DRAINING)
         return "DRAIN OFF";
-    return effect_health_reason(x, out);
+    return change_health_reason(x, out);
 }
 
 static struct actor actor_or_empty(const struct actor *a)
@@ -50,30 +50,28 @@ static struct actor actor_or_empty(const struct actor *a)
     return a != NULL ? *a : (struct actor){.token = ""};
 }
 
-static void log_state(const struct effect *x, struct actor by)
+static void log_state(const struct registry_change *x, struct actor by)
 {
     char reason[CHECKS_REASON_MAX];
-    log_event(LOG_LEVEL_INFO, change_kind_name(CHANGE_STATE), "service", x->u.change.service->name, "id",
-              x->u.change.new_spec->id, "old", instance_state_name(x->u.change.old_state), "new",
-              instance_state_name(x->u.change.new_state), "reason", state_reason(x, reason), "grade",
-              grade_name(instance_grade(x->u.change.instance)), ACTOR_LOG(by), NULL);
+    log_event(LOG_LEVEL_INFO, change_kind_name(CHANGE_STATE), "service", x->service->name, "id", x->new_spec->id, "old",
+              instance_state_name(x->old_state), "new", instance_state_name(x->new_state), "reason",
+              state_reason(x, reason), "grade", grade_name(instance_grade(x->instance)), ACTOR_LOG(by), NULL);
 }
 
 /* Logs a change of the tags that come from passing checks, and also the change of state if there is one. */
-static void log_tags(const struct effect *x, struct actor by)
+static void log_tags(const struct registry_change *x, struct actor by)
 {
     char before[CHECK_TAGS_SIZE], after[CHECK_TAGS_SIZE];
-    log_event(LOG_LEVEL_INFO, change_kind_name(CHANGE_TAGS), "service", x->u.change.service->name, "id",
-              x->u.change.new_spec->id, "old", spec_check_tags(x->u.change.old_spec, before), "new",
-              spec_check_tags(x->u.change.new_spec, after), ACTOR_LOG(by), NULL);
-    if (x->u.change.old_state != x->u.change.new_state)
+    log_event(LOG_LEVEL_INFO, change_kind_name(CHANGE_TAGS), "service", x->service->name, "id", x->new_spec->id, "old",
+              spec_check_tags(x->old_spec, before), "new", spec_check_tags(x->new_spec, after), ACTOR_LOG(by), NULL);
+    if (x->old_state != x->new_state)
         log_state(x, by);
 }
 
 /* Logs a change of a service's options at debug level, or warns if the zone file hides the service. */
-static void log_policy(const struct effect *x)
+static void log_policy(const struct registry_change *x)
 {
-    const struct service *s = x->u.change.service;
+    const struct service *s = x->service;
     if (s->is_hidden && service_name_is_in_dns(s->name)) {
         log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "reason",
                   "the zone file defines the same name, and its records take precedence over the service", NULL);
@@ -155,39 +153,35 @@ static void log_setting(const struct setting_change *change)
 }
 
 /* Returns true if the change of a service or an instance is logged above debug level. */
-static bool has_log_line(const struct effect *x)
+static bool has_log_line(const struct registry_change *x)
 {
-    if (x->u.change.kind == CHANGE_POLICY)
-        return x->u.change.service->is_hidden;
-    return x->u.change.kind != CHANGE_OVERRIDDEN && x->u.change.kind != CHANGE_RESOLVED;
+    if (x->kind == CHANGE_POLICY)
+        return x->service->is_hidden;
+    return x->kind != CHANGE_OVERRIDDEN && x->kind != CHANGE_RESOLVED;
 }
 
-void core_log_change(void *arg, const struct effect *x)
+static void log_change(const struct registry_change *x)
 {
-    if (x->type == EFFECT_SETTING) {
-        log_setting(&x->u.setting);
-        return;
-    }
-    const struct service *s = x->u.change.service;
-    bool is_first_instance = x->u.change.kind == CHANGE_REGISTERED && s->n_registered == 1;
+    const struct service *s = x->service;
+    bool is_first_instance = x->kind == CHANGE_REGISTERED && s->n_registered == 1;
     if (is_first_instance && !service_name_is_in_dns(s->name) && log_admit("kind", "service_hidden"))
         log_event(LOG_LEVEL_WARN, "service_hidden", "service", s->name, "reason",
                   "a service whose name contains a dot is not served in DNS", NULL);
-    if (log_get_level() < LOG_LEVEL_INFO && x->u.change.instance != NULL)
+    if (log_get_level() < LOG_LEVEL_INFO && x->instance != NULL)
         return;
-    const struct instance_spec *d = x->u.change.new_spec != NULL ? x->u.change.new_spec : x->u.change.old_spec;
-    const struct actor by = actor_or_empty(x->u.change.actor);
+    const struct instance_spec *d = x->new_spec != NULL ? x->new_spec : x->old_spec;
+    const struct actor by = actor_or_empty(x->actor);
     if (has_log_line(x) && !admit_change(s->name, d, &by))
         return;
-    const char *kind = change_kind_name(x->u.change.kind);
+    const char *kind = change_kind_name(x->kind);
     char text[ADDRESS_TEXT_MAX];
-    switch (x->u.change.kind) {
+    switch (x->kind) {
     case CHANGE_POLICY:
         log_policy(x);
         break;
     case CHANGE_PROTECTION_STARTED:
     case CHANGE_PROTECTION_ENDED:
-        log_protection(x->u.change.kind, s);
+        log_protection(x->kind, s);
         break;
     case CHANGE_STATE:
         log_state(x, by);
@@ -200,17 +194,25 @@ void core_log_change(void *arg, const struct effect *x)
         if (spec_is_silent(d))
             kind = "client_silent";
         log_event(LOG_LEVEL_INFO, kind, "service", s->name, "id", d->id, "address", spec_address(d, text), "port",
-                  LOG_NUM(d->port), "state", instance_state_name(x->u.change.new_state), ACTOR_LOG(by), NULL);
+                  LOG_NUM(d->port), "state", instance_state_name(x->new_state), ACTOR_LOG(by), NULL);
         break;
     case CHANGE_DEREGISTERED:
     case CHANGE_EXPIRED:
     case CHANGE_REMOVED:
     case CHANGE_CRASHED:
-        log_event(LOG_LEVEL_INFO, kind, "service", s->name, "id", d->id, "state",
-                  instance_state_name(x->u.change.old_state), ACTOR_LOG(by), NULL);
+        log_event(LOG_LEVEL_INFO, kind, "service", s->name, "id", d->id, "state", instance_state_name(x->old_state),
+                  ACTOR_LOG(by), NULL);
         break;
     case CHANGE_OVERRIDDEN: /* log_override has logged the cause. */
     case CHANGE_RESOLVED:   /* Address changes of host names are not logged here. */
         break;
     }
+}
+
+void core_log_change(void *arg, const struct effect *x)
+{
+    if (x->type == EFFECT_SETTING)
+        log_setting(&x->u.setting);
+    else
+        log_change(&x->u.change);
 }

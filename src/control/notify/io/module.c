@@ -339,7 +339,7 @@ static void delete_orphans(struct alerting *n)
     struct store *store = current_store(n);
     struct orphans orphans = {.senders = &n->senders};
     kv_init(&orphans.keys);
-    if ( store->vtable->kv_load(store, find_orphan, &orphans, NULL) == 0) {
+    if (store->vtable->kv_load(store, find_orphan, &orphans, NULL) == 0) {
         LIST_FOR_EACH (const struct kv_entry, entry, &orphans.keys.values, link)
             on_save(n, entry->key, NULL, 0);
         n->may_have_orphans = false;
@@ -626,7 +626,7 @@ static void on_event(void *self, enum module_event event)
 }
 
 /* Called for every registry change. Raises or resolves the alerts of its instance and its service. */
-static void on_change(void *self, const struct effect *change)
+static void on_change(void *self, const struct registry_change *change)
 {
     struct alerting *n = self;
     alert_tracker_change(n->tracker, change, n->deps.time->wall_us);

@@ -120,15 +120,15 @@ static void enqueue_twins(struct consul_import *m, const struct service *s, cons
             enqueue(m, s->name, i->spec->id);
 }
 
-static void on_change(void *self, const struct effect *change)
+static void on_change(void *self, const struct registry_change *change)
 {
     struct consul_import *m = self;
     reconciler_change(&m->reconciler, change);
     if (m->state == CONSUL_OFF || !m->reconciler.is_active)
         return;
-    enqueue_twins(m, change->u.change.service, change->u.change.old_spec);
-    if (change->u.change.new_spec != change->u.change.old_spec)
-        enqueue_twins(m, change->u.change.service, change->u.change.new_spec);
+    enqueue_twins(m, change->service, change->old_spec);
+    if (change->new_spec != change->old_spec)
+        enqueue_twins(m, change->service, change->new_spec);
 }
 
 static void lend_tags(void *arg, const struct instance *i, const struct instance_spec *spec, char tags[CHECK_TAGS_SIZE])

@@ -81,7 +81,7 @@ void exports_free(struct exports *x)
     }
 }
 
-void exports_change(struct exports *x, const struct effect *change)
+void exports_change(struct exports *x, const struct registry_change *change)
 {
     if (x != NULL)
         export_change(x->export, change);

@@ -13,7 +13,7 @@ struct exports;
 int exports_new(const struct etcdsync_module_deps *deps, const struct config *c, struct etcd *etcd,
                 struct exports **out) MUST_CHECK;
 void exports_free(struct exports *x); /* Call after the event loop has stopped, before freeing the registry. */
-void exports_change(struct exports *x, const struct effect *change); /* Call for every registry change. */
+void exports_change(struct exports *x, const struct registry_change *change); /* Call for every registry change. */
 /* Runs the exporter at the end of each event loop iteration. It writes only if this process is the leader or a
  * standalone server and, during an upgrade, is the old process before the handover. */
 void exports_tick(struct exports *x);

@@ -226,7 +226,7 @@ uint64_t imports_next_ms(const struct imports *m)
     return next_ms;
 }
 
-void imports_change(struct imports *m, const struct effect *change)
+void imports_change(struct imports *m, const struct registry_change *change)
 {
     if (m != NULL)
         reconciler_change(&m->reconciler, change);

@@ -26,6 +26,6 @@ const char *imports_error(const struct imports *m);
 /* Fills in the importer's counters, or zeros if `m` is NULL. */
 void imports_counts(const struct imports *m, struct import_counts *out);
 /* Call for every registry change. */
-void imports_change(struct imports *m, const struct effect *change);
+void imports_change(struct imports *m, const struct registry_change *change);
 
 #endif

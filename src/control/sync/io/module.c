@@ -53,7 +53,7 @@ static void on_event(void *self, enum module_event event)
         etcd_client_check_certificates(s->etcd, alerting_check_certificate, s->deps.alerting);
 }
 
-static void on_change(void *self, const struct effect *change)
+static void on_change(void *self, const struct registry_change *change)
 {
     struct etcdsync *s = self;
     imports_change(s->imports, change);

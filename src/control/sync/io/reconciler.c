@@ -87,13 +87,13 @@ void reconciler_init(struct reconciler *m)
     m->request = core_add_reply_handler(m->core, on_reply, m) | 1; /* A request ID must not be 0. */
 }
 
-void reconciler_change(struct reconciler *m, const struct effect *change)
+void reconciler_change(struct reconciler *m, const struct registry_change *change)
 {
-    const struct instance_spec *old = change->u.change.old_spec;
-    const struct instance_spec *new = change->u.change.new_spec;
+    const struct instance_spec *old = change->old_spec;
+    const struct instance_spec *new = change->new_spec;
     if (!m->is_active || old == new)
         return;
-    const char *service = change->u.change.service->name;
+    const char *service = change->service->name;
     const char *id = old != NULL ? old->id : new->id;
     bool has_key = m->import != NULL && import_find(m->import, service, id) != NULL;
     /* The key may have been deleted while the registration was being written. */

@@ -33,7 +33,8 @@ void reconciler_init(struct reconciler *m); /* Uses up one of the core's reply h
 /* Queues an instance, unless the reconciler is inactive. Returns 0 or ERR_NOMEM. */
 int reconciler_enqueue(struct reconciler *m, const char *service, const char *id) MUST_CHECK;
 void reconciler_retry(struct reconciler *m); /* Schedules a full reconciliation, after a failure. */
-void reconciler_change(struct reconciler *m, const struct effect *change); /* Call for every registry change. */
+void reconciler_change(struct reconciler *m,
+                       const struct registry_change *change); /* Call for every registry change. */
 /* Reconciles a batch of queued instances, if this process may write them. On becoming active, it queues all. */
 void reconciler_tick(struct reconciler *m, bool is_active);
 /* Returns when reconciler_tick is next due: 0 for immediately, or UINT64_MAX for never. */

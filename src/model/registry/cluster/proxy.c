@@ -372,7 +372,7 @@ static bool commit_renewal(struct registry *r, struct op *op, const struct store
     struct entry *e = op->entry;
     enum instance_state state = e->pub.state; /* The write repeats the stored state, so an overlay remains. */
     revision_advance(r, update->revision);
-    change_add(r, out, e, CHANGE_STATE, state)->u.change.old_spec = e->pub.spec;
+    change_add(r, out, e, CHANGE_STATE, state);
     protection_state_changed(r, e, state, now_ms, out);
     if (r->is_paused)
         return true;

@@ -151,10 +151,10 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
         set_overlay(r, e, failure);
     if (may_be_renewal(c))
         e->pub.deadline_ms = lease_end(r, e, false, now_ms);
-    struct effect *change = change_add(r, out, e, c->kind, old);
-    change->u.change.old_spec = old_spec;
-    change->u.change.reason = c->rec->health_reason;
-    change->u.change.has_new_finding = e->pub.finding != known.finding;
+    struct registry_change *change = change_add(r, out, e, c->kind, old);
+    change->old_spec = old_spec;
+    change->reason = c->rec->health_reason;
+    change->has_new_finding = e->pub.finding != known.finding;
     protection_state_changed(r, e, old, now_ms, out);
 }
 
@@ -396,7 +396,7 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
         overdue_restore(entry_of(i), ev->u.overlay, now_ms);
         entry_arm(r, entry_of(i), now_ms);
     }
-    change_add_local(r, out, entry_of(i), CHANGE_STATE, old)->u.change.has_new_finding = i->finding != old_finding;
+    change_add_local(r, out, entry_of(i), CHANGE_STATE, old)->has_new_finding = i->finding != old_finding;
     protection_state_changed(r, entry_of(i), old, now_ms, out);
     return 0;
 }
@@ -441,7 +441,7 @@ int stand_in_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     /* Only the probe scheduler needs this change, so it gets no revision. */
     uint64_t revision = i->revision;
     uint64_t service_revision = i->service->revision;
-    change_add(r, out, entry_of(i), CHANGE_STATE, i->state)->u.change.is_quiet = true;
+    change_add(r, out, entry_of(i), CHANGE_STATE, i->state)->is_quiet = true;
     i->revision = revision;
     i->service->revision = service_revision;
     return 0;

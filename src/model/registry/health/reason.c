@@ -57,15 +57,15 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
     return out;
 }
 
-char *effect_health_reason(const struct effect *change, char out[CHECKS_REASON_MAX])
+char *change_health_reason(const struct registry_change *change, char out[CHECKS_REASON_MAX])
 {
-    const struct instance *i = change->u.change.instance;
+    const struct instance *i = change->instance;
     bool has_only_remote_checks = i->owner != NULL && instance_n_checks(i) == 0;
     bool has_remote_finding = has_only_remote_checks && finding_is_notable(i->finding) && !spec_is_bound(i->spec);
     bool is_from_overlay = i->overlaid == STATE_CRITICAL || finding_rules[i->finding].is_from_silence;
     bool is_unexplained = is_from_overlay && !instance_is_overdue(i) && !is_critical(i->checks, find_worst(i->checks));
-    if (change->u.change.reason != NULL)
-        snprintf(out, CHECKS_REASON_MAX, "%s", change->u.change.reason);
+    if (change->reason != NULL)
+        snprintf(out, CHECKS_REASON_MAX, "%s", change->reason);
     else if (i->owner != NULL && i->owner->is_down)
         snprintf(out, CHECKS_REASON_MAX, NODE_DOWN_REASON);
     else if (instance_has_lost_address(i, i->spec))

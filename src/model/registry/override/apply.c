@@ -208,10 +208,10 @@ int override_refresh(struct registry *r, struct entry *e, const struct actor *ac
 
     enum change_kind kind = e->is_override_dirty ? CHANGE_OVERRIDDEN : CHANGE_STATE;
     e->is_override_dirty = false;
-    struct effect *change = change_add_local(r, out, e, kind, old_state);
+    struct registry_change *change = change_add_local(r, out, e, kind, old_state);
     if (kind == CHANGE_STATE) /* The audit trail names the instances that a host drain takes out of DNS. */
-        change->u.change.actor = actor;
-    change->u.change.is_quiet = r->has_gap; /* Watchers that are about to resynchronize need no single changes. */
+        change->actor = actor;
+    change->is_quiet = r->has_gap; /* Watchers that are about to resynchronize need no single changes. */
     protection_update(r, service_of(e), false, now_ms, out);
     return 0;
 }

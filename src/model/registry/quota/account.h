@@ -42,7 +42,7 @@ struct accounts {
 };
 
 void accounts_init(struct accounts *all, uint64_t key);
-void accounts_fini(struct accounts *all);                         /* Also accepts a zeroed struct. */
+void accounts_fini(struct accounts *all); /* Also accepts a zeroed struct. */
 /* Returns the account of a token name, or NULL if it has none or `token` is NULL. */
 struct account *account_find(const struct accounts *all, const char *token);
 /* Finds or creates the account of a token name. Returns NULL if `token` is NULL or memory is short. */

@@ -145,9 +145,9 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     e->is_disguised = op->is_disguised;
     entry_set_verdict(r, e, op->verdict);
     revision_advance(r, update->revision);
-    struct effect *change = change_add(r, out, e, kind, old_state);
-    change->u.change.old_spec = old_spec;
-    change->u.change.has_new_finding = e->pub.finding != old_finding;
+    struct registry_change *change = change_add(r, out, e, kind, old_state);
+    change->old_spec = old_spec;
+    change->has_new_finding = e->pub.finding != old_finding;
     protection_update(r, service_of(e), false, now_ms, out);
     count_put(r, op, kind, old_state);
     reply_registered(r, op, out);
@@ -275,9 +275,9 @@ static void change_state(struct registry *r, const struct op *op, uint64_t revis
     e->pub.drains = op->drains;
     entry_set_verdict(r, e, op->verdict);
     revision_advance(r, revision);
-    struct effect *change = change_add(r, out, e, change_kind_between(old_spec, e->pub.spec), old);
-    change->u.change.old_spec = old_spec;
-    change->u.change.has_new_finding = has_new_finding;
+    struct registry_change *change = change_add(r, out, e, change_kind_between(old_spec, e->pub.spec), old);
+    change->old_spec = old_spec;
+    change->has_new_finding = has_new_finding;
     protection_state_changed(r, e, old, now_ms, out);
     if (has_new_state)
         r->counts.state_changes++;

@@ -267,8 +267,8 @@ void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind
     uninstall(r, e);
     /* This must precede the removal effect, which may announce that the service no longer exists. */
     protection_update(r, service_of(e), false, now_ms, out);
-    struct effect *at = change_add(r, out, e, kind, old);
-    at->u.change.old_spec = spec;
-    at->u.change.is_removed = true;
-    at->u.change.is_service_removed = !service_exists(e->pub.service);
+    struct registry_change *change = change_add(r, out, e, kind, old);
+    change->old_spec = spec;
+    change->is_removed = true;
+    change->is_service_removed = !service_exists(e->pub.service);
 }

@@ -65,12 +65,12 @@ static void check_instance(struct region_log *s, const char *service, const stru
 }
 
 /* Called for each registry change. If regions are configured, warns about unknown ones in the instance's new spec. */
-static void on_change(void *self, const struct effect *change)
+static void on_change(void *self, const struct registry_change *change)
 {
     struct region_log *s = self;
-    const struct instance_spec *d = change->u.change.new_spec;
-    if (s->config->n_regions > 0 && d != NULL && change->u.change.kind != CHANGE_STATE)
-        check_instance(s, change->u.change.service->name, d);
+    const struct instance_spec *d = change->new_spec;
+    if (s->config->n_regions > 0 && d != NULL && change->kind != CHANGE_STATE)
+        check_instance(s, change->service->name, d);
 }
 
 /* Forgets which unknown regions were logged and, if regions are configured, checks all instances again. */

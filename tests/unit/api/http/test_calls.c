@@ -101,11 +101,11 @@ static void large_node_is_removed_in_linear_time(void **state)
     clock_t start = clock(); /* Measure CPU time, because the machine may be busy. */
     for (size_t i = 0; i < n; i++) {
         many[i].spec = first->spec;
-        http_ids_change(&f.server, &(struct effect){.u.change = {.instance = &many[i], .new_spec = first->spec}});
+        http_ids_change(&f.server, &(struct registry_change){.instance = &many[i], .new_spec = first->spec});
     }
     assert_ptr_equal(http_ids_node_instance(&f.server, "ext"), &many[n - 1]);
     for (size_t i = 0; i < n; i++) {
-        const struct effect removal = {.u.change = {.instance = &many[i], .old_spec = first->spec, .is_removed = true}};
+        const struct registry_change removal = {.instance = &many[i], .old_spec = first->spec, .is_removed = true};
         http_ids_change(&f.server, &removal);
     }
     assert_true(clock() - start < 5 * CLOCKS_PER_SEC); /* Typically 50 ms; the limit catches quadratic behaviour. */

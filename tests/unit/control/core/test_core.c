@@ -217,7 +217,7 @@ int health_resync(struct health *h, const struct registry *r)
 }
 
 /* Stubs: these tests register no instances by host name. */
-int host_instances_effect(struct host_instances *r, const struct effect *x)
+int host_instances_change(struct host_instances *r, const struct registry_change *x)
 {
     return 0;
 }

@@ -21,7 +21,7 @@ static struct {
 
 static void report_change(void)
 {
-    suspicions_effect(f.suspicions, &(struct effect){.type = EFFECT_CHANGE, .u.change.instance = &f.instance});
+    suspicions_change(f.suspicions, &(struct registry_change){.instance = &f.instance});
 }
 
 /* Runs for two seconds, in which the port and the peers give this result. Returns the number of SYNs. */

@@ -135,7 +135,7 @@ static unsigned on_minute(void *arg, uint64_t wall_us)
     return (unsigned)((wall_us - NOTIFY_EPOCH_US - f->start_ms * 1000) / 60000000 + f->minute) % 1440;
 }
 
-static void on_change(void *arg, const struct effect *x)
+static void on_change(void *arg, const struct registry_change *x)
 {
     struct notify_fixture *f = arg;
     for (size_t i = 0; i < f->n_nodes; i++) {
@@ -255,7 +255,7 @@ static void load_instances(struct notify_fixture *f, struct notify_node *node)
                                                   .new_state = i->state,
                                                   .is_quiet = true,
                                                   .revision = i->revision}};
-            alert_tracker_change(node->events, &x, notify_now(f).wall_us);
+            alert_tracker_change(node->events, &x.u.change, notify_now(f).wall_us);
         }
     }
     node->needs_tick = true;

@@ -228,7 +228,7 @@ static void ignore_changelog(void *arg)
 {
 }
 
-static void on_change(void *arg, const struct effect *change)
+static void on_change(void *arg, const struct registry_change *change)
 {
     consul_module.on_change(f.module, change);
 }

@@ -38,7 +38,7 @@ static struct fixture {
 
 /* ── fixture ── */
 
-static void on_change(const struct effect *change)
+static void on_change(const struct registry_change *change)
 {
     for (size_t i = 0; i < WRITERS; i++) {
         export_change(fixture.writers[i].export, change);

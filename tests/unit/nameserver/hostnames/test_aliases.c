@@ -20,9 +20,9 @@ static struct dns_fixture f;
 static struct host_cache *cache;
 static struct host_instances *hosts;
 
-static void on_change(void *arg, const struct effect *x)
+static void on_change(void *arg, const struct registry_change *x)
 {
-    assert_int_equal(host_instances_effect(hosts, x), 0);
+    assert_int_equal(host_instances_change(hosts, x), 0);
 }
 
 /* Starts with the domain "t". */
