@@ -10,7 +10,6 @@
 
 #include "base/duration.h"
 #include "base/minmax.h"
-#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/nearest.h"
 #include "dns/reverse.h"
@@ -575,20 +574,15 @@ static const struct service *find_service(const struct explanation *x, const cha
     return readable_service(x->rq, x->match.owner);
 }
 
-/* Returns the name of the host on which an instance runs as a container, or NULL. */
-static const char *container_host(const struct instance *i)
+static const char *source_of(const struct instance *i)
 {
-    const char *source = attribute_text(i->spec, ATTRIBUTE_SOURCE);
-    if (source == NULL || !ascii_has_prefix(attribute_source_origin(source), SOURCE_CONTAINER))
-        return NULL;
-    return strrchr(source, ' ') + 1;
+    return cstr_or_empty(attribute_text(i->spec, ATTRIBUTE_SOURCE));
 }
 
 /* Warns if the instance is a container, and one on another host has the same IPv4 address. Returns whether it has. */
 static bool warn_of_collision(struct explanation *x, const struct instance *i)
 {
-    const char *host = container_host(i);
-    if (host == NULL || !i->spec->has_v4)
+    if (!spec_is_container(i->spec) || !i->spec->has_v4)
         return false;
     const uint8_t *v4 = i->spec->v4;
     char reverse[REVERSE_TEXT_MAX];
@@ -600,13 +594,14 @@ static bool warn_of_collision(struct explanation *x, const struct instance *i)
     hide_unreadable(x->rq->client, &found);
     for (size_t k = 0; k < found.n_at_address; k++) {
         const struct instance *other = found.at_address[k];
-        const char *other_host = container_host(other);
-        if (other_host == NULL || strcmp(other_host, host) == 0)
+        bool is_on_same_host = strcmp(spec_agent_suffix(other->spec), spec_agent_suffix(i->spec)) == 0;
+        if (is_on_same_host || !spec_is_container(other->spec))
             continue;
         add_sentence(x,
-                     "Containers of %s on %s and of %s on %s both have the address %u.%u.%u.%u, so clients may reach "
-                     "the wrong one. Publish their ports.",
-                     i->service->name, host, other->service->name, other_host, v4[0], v4[1], v4[2], v4[3]);
+                     "%s (%s) and %s (%s) both have the address %u.%u.%u.%u, so clients may reach the wrong one. "
+                     "Publish their ports.",
+                     i->service->name, source_of(i), other->service->name, source_of(other), v4[0], v4[1], v4[2],
+                     v4[3]);
         return true;
     }
     return false;

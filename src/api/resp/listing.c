@@ -72,8 +72,7 @@ static bool is_on_host(const struct listing *l, const struct instance *i)
 {
     if (l->id_suffix[0] == '\0')
         return override_host_has(&l->host, i);
-    const char *hyphen = strrchr(i->spec->id, '-');
-    return hyphen != NULL && strcasecmp(hyphen + 1, l->id_suffix) == 0;
+    return strcasecmp(spec_agent_suffix(i->spec), l->id_suffix) == 0;
 }
 
 /* Advances by one instance or service in the search for the readable instances of a host. Only such an instance yields

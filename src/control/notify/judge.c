@@ -57,26 +57,21 @@ const enum alert_kind kind_of_state[] = {
     [STATE_DRAINING] = ALERT_REMOVED,  [STATE_MAINTENANCE] = ALERT_REMOVED,
 };
 
-/* The agent knows a container's health settings, so it times the allowance itself and reports no failure meanwhile. */
-static bool is_container(const struct instance_spec *spec)
-{
-    return spec->n_checks > 0 && strcmp(spec->more->checks[spec->n_checks - 1].text, CHECK_OF_CONTAINER) == 0;
-}
-
 static bool is_unhealthy(enum instance_state state)
 {
     return state == STATE_STARTING || state == STATE_CRITICAL;
 }
 
 /* Begins the allowance of an instance whose checks start over, and ends it once the instance is no longer waiting for
- * its first success. */
+ * its first success. The agent knows a container's health settings, so it times that allowance itself, and reports no
+ * failure meanwhile. */
 static void track_allowance(struct allowances *all, const struct registry_change *x, uint64_t wall_us)
 {
     const struct instance *i = x->instance;
     enum instance_state old = x->old_state;
     struct allowance *a = allowance_of_instance(all, i);
     bool awaits_success = is_unhealthy(i->state) && !i->has_passed;
-    if (!awaits_success || is_container(i->spec)) {
+    if (!awaits_success || spec_is_container(i->spec)) {
         allowance_end(all, a);
         return;
     }
@@ -92,7 +87,7 @@ static void track_allowance(struct allowances *all, const struct registry_change
 
 static bool is_starting(const struct alert_tracker *tracker, const struct instance *i)
 {
-    if (is_container(i->spec))
+    if (spec_is_container(i->spec))
         return i->state == STATE_STARTING;
     return allowance_of_instance(&tracker->allowances, i) != NULL;
 }

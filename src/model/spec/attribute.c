@@ -170,6 +170,20 @@ bool spec_is_from_consul(const struct instance_spec *d)
     return spec_meta(d, META_CONSUL_IMPORT) != NULL;
 }
 
+bool spec_is_container(const struct instance_spec *d)
+{
+    for (size_t k = 0; k < d->n_checks; k++)
+        if (d->more->checks[k].is_of_container)
+            return true;
+    return false;
+}
+
+const char *spec_agent_suffix(const struct instance_spec *d)
+{
+    const char *hyphen = strrchr(d->id, '-');
+    return hyphen != NULL ? hyphen + 1 : "";
+}
+
 /* ── silent clients ── */
 
 bool spec_has_keeper(const struct instance_spec *d)
@@ -193,7 +207,7 @@ bool spec_has_port_probe(const struct instance_spec *d)
 bool spec_may_accept_tcp(const struct instance_spec *d)
 {
     for (size_t k = 0; k < d->n_checks; k++)
-        if (ascii_has_prefix(d->more->checks[k].text, CHECK_DELEGATED "udp:"))
+        if (d->more->checks[k].is_delegated_udp)
             return false;
     return d->port != 0;
 }

@@ -12,6 +12,7 @@
 #include "base/duration.h"
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/text/ascii.h"
 #include "base/text/number.h"
 #include "base/text/quote.h"
 #include "model/spec/address.h"
@@ -543,7 +544,7 @@ static int parse_script(const char *word, const char *name, char **storage, stru
     return 0;
 }
 
-/* Parses the first word of "agent:NAME". The name only describes the check to people. */
+/* Parses the first word of "agent:NAME". NAME describes the check to people, and only two kinds have a meaning. */
 static int parse_delegated(const char *word, struct check_spec *s, struct err *e)
 {
     const char *name = word + strlen(CHECK_DELEGATED);
@@ -551,6 +552,8 @@ static int parse_delegated(const char *word, struct check_spec *s, struct err *e
         return err_set(e, ERR_BADARG, "invalid check: expected agent:NAME, with letters, digits and -._:/[]");
     s->type = CHECK_TTL;
     s->is_delegated = true;
+    s->is_of_container = strcmp(word, CHECK_OF_CONTAINER) == 0;
+    s->is_delegated_udp = ascii_has_prefix(name, "udp:");
     return 0;
 }
 
@@ -559,7 +562,7 @@ static int parse_type(const char *word, char **storage, struct check_spec *s, st
 {
     char printable[CHECK_LABEL_MAX];
     size_t len = strcspn(word, ":");
-    if (strncmp(word, CHECK_DELEGATED, strlen(CHECK_DELEGATED)) == 0)
+    if (ascii_has_prefix(word, CHECK_DELEGATED))
         return parse_delegated(word, s, e);
     for (s->type = 0; s->type < N_TYPES; s->type++) {
         const struct check_type_row *row = &type_rows[s->type];
@@ -624,7 +627,7 @@ size_t check_strings_size(const char *text)
 {
     const char *target = text + strspn(text, " \t");
     target += strcspn(target, ": \t");
-    if (strncmp(target, "://", strlen("://")) == 0)
+    if (ascii_has_prefix(target, "://"))
         target += strlen("://");
     const char *port = target + strspn(target, HOST_CHARS);
     size_t port_len = 0;

@@ -81,6 +81,8 @@ struct check_spec {
     /* "agent:NAME", a TTL check that stands for one that the client runs itself. It relies on the lease and on
      * RENEW_TIMEOUT to notice a silent client, so its own time limit is the longest possible. */
     bool is_delegated;
+    bool is_of_container;    /* It is CHECK_OF_CONTAINER, which every release of the agent gives to a container. */
+    bool is_delegated_udp;   /* The agent's check uses UDP. */
     bool has_tag;            /* The check decides a tag (check_tag) instead of the instance's health. */
     bool has_stream_payload; /* A TCP or TLS check sets `body` or `match`; see FEATURE_STREAM_PAYLOAD. */
 };

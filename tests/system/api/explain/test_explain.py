@@ -76,12 +76,14 @@ def test_different_ports_cause_a_warning(server):
 
 def test_containers_of_two_hosts_at_one_address_cause_a_warning(server):
     s = server()
-    register(s, "billing", "a", "SOURCE", "container billing on app1")
-    register(s, "metrics", "a", "SOURCE", "container metrics on app1")
-    register(s, "db", "a", "SOURCE", "file db.json on app2")
+    container = ("CHECK", "agent:health initial=passing", "SOURCE")
+    register(s, "billing", "a-app1", *container, "container billing on app1")
+    register(s, "metrics", "a-app1", *container, "container metrics on app1")
+    register(s, "db", "a-app2", "SOURCE", "container is only a word here")
     assert "both have" not in s.cli("explain", "billing").stdout
-    register(s, "wiki", "a", "SOURCE", "container wiki on app2")
-    assert "billing on app1 and of wiki on app2 both have the address 10.0.0.5" in s.cli("explain", "billing").stdout
+    register(s, "wiki", "a-app2", *container, "container wiki on app2")
+    assert "on app1) and wiki (container wiki on app2) both have the address 10.0.0.5" in \
+        " ".join(s.cli("explain", "billing").stdout.split())
 
 
 def test_doctor_warns_about_different_ports(server):

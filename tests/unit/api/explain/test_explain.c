@@ -214,19 +214,19 @@ static void different_ports_suggest_only_a_virtual_address_of_the_whole_service(
 static void containers_on_different_hosts_must_not_share_an_address(void **state)
 {
     add("web", (struct test_instance){.id = "0", .address = "172.17.0.4"});
-    notify_add_container(&f, "web", "a", "172.17.0.2", "container a on app1");
-    notify_add_container(&f, "web", "b", "172.17.0.3", "container b on app1");
-    notify_add_container(&f, "web", "c", "172.17.0.4", "container c on app1");
-    notify_add_container(&f, "web", "v6", "2001:db8::1", "container v6 on app1");
-    notify_add_container(&f, "admin", "same-host", "172.17.0.3", "container b on app1");
-    notify_add_container(&f, "cache", "no-container", "172.17.0.3", "file cache.conf on app2");
+    notify_add_container(&f, "web", "a-app1", "172.17.0.2", "container a on app1");
+    notify_add_container(&f, "web", "b-app1", "172.17.0.3", "container b on app1");
+    notify_add_container(&f, "web", "c-app1", "172.17.0.4", "container c on app1");
+    notify_add_container(&f, "web", "v6-app1", "2001:db8::1", "container v6 on app1");
+    notify_add_container(&f, "admin", "b-app1", "172.17.0.3", "container b on app1");
+    add("cache", (struct test_instance){.id = "file-app2", .address = "172.17.0.3"});
     explain("web");
     expect("\"warnings\":[]");
-    notify_add_container(&f, "db", "b", "172.17.0.3", "stopping container b on app2");
-    notify_add_container(&f, "db", "c", "172.17.0.4", "container c on app2");
+    notify_add_container(&f, "db", "b-app2", "172.17.0.3", "stopping container b on app2");
+    notify_add_container(&f, "db", "c-app2", "172.17.0.4", "container c on app2");
     explain("web");
-    expect("\"warnings\":[\"Containers of web on app1 and of db on app2 both have the address 172.17.0.3, so clients "
-           "may reach the wrong one. Publish their ports.\"]");
+    expect("\"warnings\":[\"web (container b on app1) and db (stopping container b on app2) both have the "
+           "address 172.17.0.3, so clients may reach the wrong one. Publish their ports.\"]");
     access_login(&client, tokens, "0123456789abcdef-shop");
     explain("web");
     expect("\"warnings\":[]");

@@ -327,7 +327,9 @@ void notify_add(struct notify_fixture *f, const char *service, const char *id, u
 void notify_add_container(struct notify_fixture *f, const char *service, const char *id, const char *address,
                           const char *source)
 {
-    const struct spec_input in = {.id = id, .address = address, .port = "80", .source = source};
+    const char *check = CHECK_OF_CONTAINER " initial=passing";
+    const struct spec_input in = {
+        .id = id, .address = address, .port = "80", .source = source, .checks = &check, .n_checks = 1};
     struct event ev = {.type = EVENT_REGISTER, .service = service, .id = id};
     must(spec_new(&in, &spec_default_limits, &ev.u.reg.spec, NULL) == 0);
     dns_fixture_event(&f->dns, &ev);
