@@ -150,16 +150,18 @@ static enum health health_by_alerts(const struct reply *alerts, const char *serv
     return worst;
 }
 
-/* Judges an item of LIST. A passing instance is missing from DNS if its host name has no address. */
+/* Judges an item of LIST. A passing instance is missing from DNS if its host name has no address, or if it is doubtful.
+ * The page applies the same rule in api/http/page/services.js. The server cannot, because it may be an older one. */
 static enum health health_by_instances(const struct reply *service)
 {
     const struct reply *states = reply_field_list(service, "states");
     int64_t n_passing = reply_field_number(states, "passing", 0);
     bool has_working = n_passing > 0 || reply_field_number(states, "warning", 0) > 0;
-    if (!has_working || reply_field_number(service, "served", 0) == 0)
+    int64_t n_served = reply_field_number(service, "served", 0);
+    if (!has_working || n_served == 0)
         return NOT_HEALTHY;
-    bool has_doubts = reply_field(service, "unresolved") != NULL || reply_field(service, "silent") != NULL;
-    return has_doubts || n_passing < reply_field_number(service, "registered", 0) ? PARTLY_HEALTHY : HEALTHY;
+    bool is_incomplete = MIN(n_served, n_passing) < reply_field_number(service, "registered", 0);
+    return is_incomplete || reply_field(service, "silent") != NULL ? PARTLY_HEALTHY : HEALTHY;
 }
 
 /* Counts the services that `rollcall ls` lists by health, and the others as hidden from this client. */

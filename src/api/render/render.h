@@ -39,7 +39,7 @@ static inline uint64_t render_remaining_ms(const struct render_context *context,
 
 /* ── service.c ── */
 
-/* Writes a service's instance counts: registered, served and by state. `s` is NULL for a service without instances. */
+/* Writes a service's instance counts: registered, served, by state and silent. `s` is NULL without instances. */
 void render_count_fields(struct writer *w, const struct service *s);
 /* Adds the summary of the service `name` to an open map. `s` is NULL if it is not registered. */
 void render_service_fields(struct writer *w, const struct render_context *context, const char *name,

@@ -26,6 +26,8 @@ void render_count_fields(struct writer *w, const struct service *s)
         if (s->by_state[state] > 0)
             writer_number(w, instance_state_name(state), s->by_state[state]);
     writer_close_map(w);
+    if (s != NULL && s->n_silent > 0)
+        writer_number(w, "silent", s->n_silent);
 }
 
 /* Lists the regions whose clients also receive instances from other regions. `s` may be NULL. */
@@ -70,8 +72,6 @@ void render_service_fields(struct writer *w, const struct render_context *contex
     uint32_t n_unresolved = count_unresolved(s);
     if (n_unresolved > 0)
         writer_number(w, "unresolved", n_unresolved);
-    if (s != NULL && s->n_silent > 0)
-        writer_number(w, "silent", s->n_silent);
     writer_number(w, "revision", revision);
     writer_number(w, "protection_ms", protection_ms);
     write_spillover(w, context->publisher, s);

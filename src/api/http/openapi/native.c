@@ -11,14 +11,14 @@
 #define COUNTS \
     {"registered", "integer", "The service's number of instances."}, \
     {"served", "integer", "The number of them that DNS returns."}, \
-    {"states", "map of integer", "Their number in each state that occurs."}
+    {"states", "map of integer", "Their number in each state that occurs."}, \
+    {"silent", "optional integer", "The number of healthy instances whose clients have stopped renewing."}
 /* clang-format on */
 
 static const struct api_member service[] = {
     {"name", "string", NULL},
     COUNTS,
     {"unresolved", "optional integer", "The number of healthy instances whose host name has no address."},
-    {"silent", "optional integer", "The number of healthy instances whose clients have stopped renewing."},
     {"revision", "integer", REVISION},
     {"protection_ms", "integer", "The maximum remaining time in protection mode, or 0."},
     {"spillover", "array of string", "The regions whose clients also receive instances from other regions."},

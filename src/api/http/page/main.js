@@ -60,9 +60,10 @@ let newest = 0 // revision of the newest change that is shown
 function update_counts(c) {
   const s = services.get(fold(c.service))
   if (c.registered === 0 && !c.kind) return // the removal of the last instance has its own event
+  const counts = {name: c.service, registered: c.registered, served: c.served, states: c.states, silent: c.silent}
   if (c.registered === 0 && !c.down) services.delete(fold(c.service))
-  else if (s) Object.assign(s, {name: c.service, registered: c.registered, served: c.served, states: c.states})
-  else services.set(fold(c.service), {name: c.service, registered: c.registered, served: c.served, states: c.states})
+  else if (s) Object.assign(s, counts)
+  else services.set(fold(c.service), counts)
   draw_soon(!s || c.registered === 0)
 }
 

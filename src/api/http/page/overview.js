@@ -54,6 +54,7 @@ async function load_reasons() {
 function counts_text(s) {
   if (s.registered === 0) return s.is_unregistered ? "no instances" : "down"
   const states = Object.entries(s.states).filter(([state]) => state !== "passing").map(([state, n]) => `${number(n)} ${state}`)
+  if (s.silent > 0) states.push(`${number(s.silent)} silent`)
   return [`${number(s.served)} of ${number(s.registered)} served`, ...states].join(", ")
 }
 

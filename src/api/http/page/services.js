@@ -20,12 +20,12 @@ const count = (s, ...states) => states.reduce((n, state) => n + (s.states[state]
 // Critical instances may be served too.
 export const is_down = (s) => s.served === 0 || count(s, "passing", "warning") === 0
 
-// Returns the overall health of a service, which is a key of `labels`.
+// Returns the overall health of a service, which is a key of `labels`. Keep it in step with cli/status_summary.c.
 export function health(s) {
   const [worst_alert] = alerts_of(s.name)
   const planned = count(s, "draining", "maintenance", "starting")
   if (is_down(s) || worst_alert?.severity === "critical") return "critical"
-  if (worst_alert || Math.min(s.served, count(s, "passing")) + planned < s.registered) return "warning"
+  if (worst_alert || s.silent > 0 || Math.min(s.served, count(s, "passing")) + planned < s.registered) return "warning"
   return planned > 0 ? "planned" : "passing"
 }
 

@@ -4,6 +4,7 @@ import itertools
 import os
 import re
 import shutil
+import socket
 import subprocess
 
 import pytest
@@ -74,6 +75,18 @@ def answer(b, title, **fields):
     b.run("for (const e of document.querySelectorAll('#dialog input')) e.value = arguments[0][e.name] ?? ''", fields)
     b.type("#dialog input" if fields else "#dialog-yes", "\n")
     return message
+
+
+def test_page_and_status_agree_on_a_silent_instance_that_is_served(page):
+    b = page.page
+    with socket.create_server(("127.0.0.1", 0)) as backend:
+        page.call("REGISTER", "web", *backend.getsockname(), "ID", "a", "HOLDER", "h", "RENEW_TIMEOUT", 2)
+        b.wait(lambda: b.texts(".counts") == ["1 of 1 served, 1 silent"])
+        assert b.texts("#overview h2") == ["1 service degraded"]
+        assert "services   1: 1 partly healthy\n" in page.cli("status").stdout
+        page.call("REGISTER", "web", *backend.getsockname(), "ID", "a", "HOLDER", "h", "RENEW_TIMEOUT", 60)
+        b.wait(lambda: b.texts("#overview h2") == ["All services are healthy"])
+        assert "services   1: 1 healthy\n" in page.cli("status").stdout
 
 
 def test_down_services_are_not_called_degraded(page):
