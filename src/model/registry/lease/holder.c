@@ -4,6 +4,7 @@
 
 #include "base/text/cstr.h"
 #include "model/registry/private.h"
+#include "model/registry/write/op.h"
 
 void registry_set_rights(struct registry *r, registry_may_write_fn *fn, void *arg)
 {
@@ -26,6 +27,26 @@ static const char *holder_of(const struct entry *e)
     if (!entry_is_registered(e) || !e->pub.spec->has_extra)
         return NULL;
     return attribute_text(e->pub.spec, ATTRIBUTE_HOLDER);
+}
+
+static void set_holder(struct spec_input *in, const void *holder)
+{
+    in->holder = holder;
+}
+
+int holder_inherit(struct op *op)
+{
+    const char *holder = holder_of(op->entry);
+    if (holder != NULL && !spec_same_endpoint(op->entry->pub.spec, op->spec))
+        holder = NULL;
+    if (cstr_equal(holder, attribute_text(op->spec, ATTRIBUTE_HOLDER)))
+        return 0;
+    struct instance_spec *amended;
+    if (spec_edit(op->spec, set_holder, holder, &amended, NULL) != 0)
+        return ERR_NOMEM;
+    spec_unref(op->spec);
+    op->spec = amended;
+    return 0;
 }
 
 bool holder_is_superseded(const struct entry *e, const char *holder)

@@ -7,6 +7,9 @@
 /* Returns whether the token that has registered the instance has since been revoked or replaced, or has lost its right
  * to the service. This searches all tokens. */
 bool registrant_is_revoked(const struct instance *i);
+/* Gives op->spec the entry's current holder. A REGISTER that names none and keeps the address and port only amends the
+ * instance, as a restored backup does, and the holder must not let the lease expire. Returns 0 or ERR_NOMEM. */
+int holder_inherit(struct op *op) MUST_CHECK;
 /* Returns whether a request names a `holder` (or NULL) whose registration another client has replaced. */
 bool holder_is_superseded(const struct entry *e, const char *holder);
 /* Returns whether a RENEW would prolong a registration that is not the client's own. `actor` may be NULL. */

@@ -52,7 +52,7 @@ void op_clear(struct registry *r, struct op *op)
     op->report.note = op->report.check = NULL;
     op->binding = NULL;
     op->request = op->hold_ms = 0;
-    op->has_crashed = op->ends_hold = false;
+    op->has_crashed = op->ends_hold = op->inherits_holder = false;
     op->requested_drain = 0;
     op->actor.token[0] = '\0';
 }

@@ -60,6 +60,7 @@ struct op {
     struct binding *binding;        /* For REGISTER with SESSION. Ownership passes to the entry on commit. */
     bool no_takeover;               /* For REGISTER: see struct event. */
     bool is_id_per_client;          /* Likewise. */
+    bool inherits_holder;           /* A REGISTER names no HOLDER; see holder_inherit. */
     struct instance_spec *base;     /* For REGISTER: see struct event. Holds a reference. */
     uint64_t hold_ms;               /* For DEREGISTER: how long to block re-registration of the ID. */
     bool has_crashed;               /* For DEREGISTER: the removal is a failure. */

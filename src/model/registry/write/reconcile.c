@@ -19,6 +19,7 @@
 #include "model/registry/health/flap.h"
 #include "model/registry/health/protection.h"
 #include "model/registry/health/results.h"
+#include "model/registry/lease/holder.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/lease/session.h"
@@ -36,6 +37,8 @@
  * the caller still owns `op`. */
 static int start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
+    if (op->inherits_holder && holder_inherit(op) != 0) /* The writes before it may have changed the holder. */
+        return ERR_NOMEM;
     if (r->options.is_shared)
         return proxy_op_start(r, op, now_ms, out);
     return request_start(r, op, now_ms, out);

@@ -263,24 +263,6 @@ static int reject(struct registry *r, const struct event *ev, const struct err *
     return rc;
 }
 
-static void set_holder(struct spec_input *in, const void *holder)
-{
-    in->holder = holder;
-}
-
-/* Sets op->spec. A REGISTER that names no holder and keeps the address and port only amends the instance, as a restored
- * backup does. The holder then stays, or it would let the lease expire. Returns 0 or ERR_NOMEM. */
-static int set_spec(struct op *op, struct instance_spec *spec)
-{
-    const struct instance_spec *old = op->entry->pub.spec;
-    bool may_have_holder = old != NULL && old->has_extra;
-    const char *holder = may_have_holder ? attribute_text(old, ATTRIBUTE_HOLDER) : NULL;
-    if (holder != NULL && attribute_count(spec, ATTRIBUTE_HOLDER) == 0 && spec_same_endpoint(old, spec))
-        return spec_edit(spec, set_holder, holder, &op->spec, NULL);
-    op->spec = spec_ref(spec);
-    return 0;
-}
-
 /* Creates the operation for a REGISTER, with its binding to a session if requested, and starts or queues it. Replies
  * with an error if the quota has no room in the queue. Returns 0 or ERR_NOMEM. */
 static int submit(struct registry *r, struct entry *e, const struct event *ev, uint64_t now_ms, struct effects *out)
@@ -290,10 +272,8 @@ static int submit(struct registry *r, struct entry *e, const struct event *ev, u
     int rc = op_new(OP_REGISTER, e, ev, &op);
     if (rc != 0)
         return rc;
-    if (set_spec(op, ev->u.reg.spec) != 0) {
-        op_free(r, op);
-        return ERR_NOMEM;
-    }
+    op->spec = spec_ref(ev->u.reg.spec);
+    op->inherits_holder = attribute_count(op->spec, ATTRIBUTE_HOLDER) == 0;
     if (ev->u.reg.base != NULL)
         op->base = spec_ref(ev->u.reg.base);
     op->no_takeover = ev->u.reg.no_takeover;

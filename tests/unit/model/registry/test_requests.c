@@ -297,6 +297,17 @@ static void lack_of_memory_does_not_lose_the_holder(void **state)
     assert_replaced_client_gets(ERR_BLOCKED);
 }
 
+static void amendment_that_waits_for_a_successor_keeps_the_new_holder(void **state)
+{
+    run("register " WEB_A " holder=old");
+    run("store holding");
+    run("register " WEB_A " holder=new");
+    run("register " WEB_A " weight=2");
+    run("commit 2");
+    assert_int_equal(instance("a")->spec->weight, 2);
+    assert_replaced_client_gets(ERR_BLOCKED);
+}
+
 static void failed_write_of_a_silence_is_retried_after_a_second(void **state)
 {
     run("register " WEB_A " renew_timeout=10 holder=h keeper=t@h1");
@@ -626,6 +637,7 @@ int main(void)
         TEST(report_keeps_the_drain),
         TEST(drain_does_not_restore_a_lost_instance),
         TEST(lack_of_memory_does_not_lose_the_holder),
+        TEST(amendment_that_waits_for_a_successor_keeps_the_new_holder),
         TEST(failed_write_of_a_silence_is_retried_after_a_second),
         TEST(paused_node_remembers_the_renewals_that_it_refuses),
         TEST(refused_renewal_is_no_longer_overdue),
