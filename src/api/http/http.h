@@ -163,11 +163,10 @@ struct http_conflict {
 
 /* State shared by all requests. Pointers are borrowed unless noted otherwise. */
 struct http_server {
-    const struct core_deps *deps;           /* registry, publisher, change log, health scheduler and store */
-    const struct registry_options *options; /* limits on lease durations and instance spec sizes */
-    const struct loop_time *time;           /* time of the current event loop iteration */
-    const struct access_tokens *tokens;     /* NULL if access is unrestricted */
-    struct http_names names[2];             /* valid Host names besides `node`: DNS domains and [http] names */
+    const struct core_deps *deps;       /* registry, publisher, change log, health scheduler and store */
+    const struct loop_time *time;       /* time of the current event loop iteration */
+    const struct access_tokens *tokens; /* NULL if access is unrestricted */
+    struct http_names names[2];         /* valid Host names besides `node`: DNS domains and [http] names */
     const char *version;
     const char *datacenter;
     const char *node;              /* the name of this server */

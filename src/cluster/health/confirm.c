@@ -117,10 +117,10 @@ static bool is_node_specific(const struct instance *i, const struct check_spec *
     return host_is_loopback(spec->host);
 }
 
-bool confirm_is_network_check(const struct shared_health_deps *deps, const struct instance *i,
-                              const struct check_spec *spec)
+/* Returns true if any node can run this probe of the instance: it is no script, loopback or host-bound check. */
+static bool is_network_check(const struct confirmer *c, const struct instance *i, const struct check_spec *spec)
 {
-    return !is_node_specific(i, spec) && !cluster_store_is_bound(deps->store, i->service->name, i->spec->id);
+    return !is_node_specific(i, spec) && !cluster_store_is_bound(c->deps.store, i->service->name, i->spec->id);
 }
 
 /* A failure of a healthy instance's adaptive check only moves traffic, so it need not wait for the full timeout. */
@@ -285,7 +285,7 @@ static bool intercept(void *arg, const struct event *ev)
             x = NULL;
         }
     }
-    if (!has_failed || !confirm_is_network_check(&c->deps, i, spec))
+    if (!has_failed || !is_network_check(c, i, spec))
         return false;
 
     const struct check_result result = instance_probe_result(i, ev);

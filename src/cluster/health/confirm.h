@@ -30,9 +30,6 @@ void confirm_probe_port(struct confirmer *c, const struct instance *i, struct po
  * ignored. */
 void confirm_verdict(struct confirmer *c, const struct proxy_request *q);
 void confirm_suspicion(struct confirmer *c, const struct proxy_request *q); /* Handles PEER_SUSPICION. */
-/* Returns true if any node can run this probe of the instance: it is no script, loopback or host-bound check. */
-bool confirm_is_network_check(const struct shared_health_deps *deps, const struct instance *i,
-                              const struct check_spec *spec);
 /* Fills in `confirmations`, `refuted` and `partition`. */
 void confirm_status(const struct confirmer *c, struct cluster_status *out);
 

@@ -69,11 +69,6 @@ void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64
     s->settled_ms = s->until_ms + settling_ms;
 }
 
-static bool is_checked(const struct instance *i)
-{
-    return spec_is_checked_by_server(i->spec, i->service->policy.check);
-}
-
 /* The key includes the holder, so that a client that registers after the outage inherits no evidence. */
 static uint64_t key_of(const struct silent_clients *s, const struct instance *i)
 {
@@ -193,7 +188,8 @@ bool silent_clients_know(const struct silent_clients *s, const struct instance *
 
 static bool needs_port_probe(const struct instance *i)
 {
-    return !is_checked(i) && spec_has_keeper(i->spec) && spec_may_accept_tcp(i->spec);
+    return !spec_is_checked_by_server(i->spec, i->service->policy.check) && spec_has_keeper(i->spec) &&
+           spec_may_accept_tcp(i->spec);
 }
 
 static void on_port_result(void *arg, uint64_t key, const struct probe_result *result)

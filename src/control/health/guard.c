@@ -35,7 +35,8 @@ static bool is_unspecified(const struct in6_addr *a)
     return IN6_IS_ADDR_UNSPECIFIED(a) || contains(&v4_unspecified, a);
 }
 
-bool guard_is_loopback(const struct in6_addr *a)
+/* Returns true also for the unspecified address, because a connection to it reaches this host. */
+static bool guard_is_loopback(const struct in6_addr *a)
 {
     bool is_v4_loopback = IN6_IS_ADDR_V4MAPPED(a) && a->s6_addr[MAPPED_V4_AT] == IN_LOOPBACKNET;
     return is_v4_loopback || IN6_IS_ADDR_LOOPBACK(a) || is_unspecified(a);

@@ -22,8 +22,6 @@ struct guard {
 
 /* Converts the bytes of an IPv6 or IPv4 address to an in6_addr. IPv4 becomes ::ffff:a.b.c.d. */
 struct in6_addr guard_address(bool is_v6, const void *bytes);
-/* Returns true also for the unspecified address, because a connection to it reaches this host. */
-bool guard_is_loopback(const struct in6_addr *a);
 bool guard_is_own(const struct guard *g, const struct in6_addr *a); /* loopback, or an interface address */
 /* Returns NULL if the probe may connect, or else a static message for the check's output. */
 const char *guard_denial(const struct guard *g, enum probe_reach reach, const struct in6_addr *a, uint16_t port);

@@ -147,8 +147,6 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
         in.author = r->options->author;
     if (r->options->allows_leases && def->lease.text != NULL)
         in.lease_ms = (uint32_t)def->lease.ms;
-    else if (r->options->allows_leases)
-        in.lease_ms = r->options->lease_default_ms;
     rc = spec_new(&in, r->options->limits, out, &cause);
     if (rc == ERR_NOMEM)
         return decoder_nomem(d);

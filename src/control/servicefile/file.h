@@ -41,13 +41,12 @@ struct service_file_options {
     const char *author;         /* of the instances that name none; NULL leaves it to the server */
     /* If false, instances are permanent and checks never remove them; `lease` and `remove` only cause warnings. */
     bool allows_leases;
-    bool rejects_hcl;          /* If false, a label that ends in .hcl only causes a warning, and the file is empty. */
-    bool allows_overrides;     /* If false, the overrides of a backup only cause a warning. */
-    bool allows_commands;      /* If false, a check with "args" is an error. */
-    bool is_restore;           /* If false, so do its tokens and shared settings. */
-    uint32_t lease_default_ms; /* default lease if allows_leases is set; 0 means permanent */
-    bool keeps_parts;          /* for merge.h; if false, a check whose service is not in the file causes a warning */
-    json_t *outside_checks;    /* an array of further top-level checks, or NULL; requires warnings to be NULL */
+    bool rejects_hcl;       /* If false, a label that ends in .hcl only causes a warning, and the file is empty. */
+    bool allows_overrides;  /* If false, the overrides of a backup only cause a warning. */
+    bool allows_commands;   /* If false, a check with "args" is an error. */
+    bool is_restore;        /* If false, so do its tokens and shared settings. */
+    bool keeps_parts;       /* for merge.h; if false, a check whose service is not in the file causes a warning */
+    json_t *outside_checks; /* an array of further top-level checks, or NULL; requires warnings to be NULL */
 };
 
 struct service_file_item {

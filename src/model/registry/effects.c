@@ -157,7 +157,5 @@ void lease_changed(struct effects *x, struct entry *e, uint64_t old_deadline_ms)
 {
     if (e->pub.deadline_ms == old_deadline_ms)
         return;
-    struct effect *at = effects_add(x, EFFECT_LEASE);
-    at->u.lease.instance = &e->pub;
-    at->u.lease.old_deadline_ms = old_deadline_ms;
+    effects_add(x, EFFECT_LEASE)->u.lease.instance = &e->pub;
 }

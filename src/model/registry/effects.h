@@ -79,7 +79,6 @@ struct effect {
         struct setting_change setting;
         struct {
             struct instance *instance;
-            uint64_t old_deadline_ms;
         } lease; /* EFFECT_LEASE: the instance's deadline has moved. */
         struct {
             uint64_t revision;

@@ -103,7 +103,6 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
     w->server = (struct http_server){.deps = core_deps(w->core),
                                      .alert_events = w->alert_events,
                                      .querylog = &w->querylog,
-                                     .options = &w->options,
                                      .time = &w->time,
                                      .tokens = w->tokens,
                                      .version = "1.0.0",

@@ -79,7 +79,6 @@ static int start_daemon(struct httpd *h, int which)
         flags |= MHD_USE_TLS;
         tls_option = MHD_OPTION_HTTPS_CERT_CALLBACK;
     }
-    d->httpd = h;
     /* clang-format off */
     d->mhd = MHD_start_daemon(flags, 0, NULL, NULL, exchange_request, h,
                               MHD_OPTION_URI_LOG_CALLBACK, exchange_new, h,
@@ -261,7 +260,6 @@ int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct er
     h->core = deps->core;
     h->hostnet = deps->hostnet;
     h->operators = deps->daemon.operators;
-    h->key = random_u64();
     h->server = (struct http_server){
         .deps = parts,
         .time = deps->time,
@@ -330,7 +328,6 @@ void httpd_configure(struct httpd *h, const struct module_settings *settings)
     h->admission.source_limit = h->config->clients_per_address;
     h->server.names[0] = (struct http_names){c->dns.domains, c->dns.n_domains};
     h->server.names[1] = (struct http_names){h->config->names, h->config->n_names};
-    h->server.options = &c->registry.options;
     h->server.datacenter = h->config->datacenter;
     if (h->config->agent_per_host == AGENT_PER_HOST_AUTO)
         h->server.has_agent_per_host = h->server.nodes != NULL;

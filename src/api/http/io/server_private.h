@@ -24,7 +24,6 @@ enum { DAEMON_PLAIN, DAEMON_TLS, N_DAEMONS };
 struct httpd_daemon {
     struct MHD_Daemon *mhd; /* NULL if this daemon is not in use */
     ev_io io;               /* watches the daemon's epoll descriptor */
-    struct httpd *httpd;
 };
 
 /* A client connection. It exists between libmicrohttpd's start and close notifications. */
@@ -91,7 +90,7 @@ struct httpd {
     unsigned reads_left;              /* for `stepping` */
     struct map pending;
     struct list connections, exchanges, held, handshaking;
-    uint64_t last_id, key;
+    uint64_t last_id;
     char conflict[ERR_TEXT_MAX]; /* the latest one between hosts that use the same Consul ID */
     uint64_t conflict_until_ms;  /* monotonic */
     int hangups;                 /* epoll descriptor that reports only client disconnects */

@@ -65,8 +65,10 @@ static int copy_arguments(struct op *op, const struct event *ev)
     return rc;
 }
 
-int request_submit(struct registry *r, const struct event *ev, enum op_cause cause, struct entry *e, uint64_t now_ms,
-                   struct effects *out)
+/* Creates and submits the operation for a request that targets an existing instance. `e` is NULL if it was not found.
+ * The caller must have reserved space for an error reply. Returns 0 or ERR_NOMEM. */
+static int request_submit(struct registry *r, const struct event *ev, enum op_cause cause, struct entry *e,
+                          uint64_t now_ms, struct effects *out)
 {
     /* The replica may lag, so a cluster node creates an entry on which the request can wait for STORE_SYNC. */
     if (e == NULL && r->options.is_shared) {
@@ -232,8 +234,9 @@ static int add_service(struct registry *r, const char *name, const struct instan
                    spec_token(spec));
 }
 
-int entry_find_or_create(struct registry *r, const char *service, const struct instance_spec *spec, struct entry **out,
-                         struct err *x)
+/* Finds or creates the service and the entry. Returns 0, ERR_LIMIT or ERR_NOMEM. */
+static int entry_find_or_create(struct registry *r, const char *service, const struct instance_spec *spec,
+                                struct entry **out, struct err *x)
 {
     struct service_entry *s = service_find(r, service);
     int rc = 0;

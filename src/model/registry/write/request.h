@@ -13,12 +13,4 @@ int renew_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
 /* Handles DEREGISTER, DRAIN and REPORT, which modify an existing instance. */
 int write_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
-/* Creates and submits the operation for a request that targets an existing instance. `e` is NULL if it was not found.
- * The caller must have reserved space for an error reply. Returns 0 or ERR_NOMEM. */
-int request_submit(struct registry *r, const struct event *ev, enum op_cause cause, struct entry *e, uint64_t now_ms,
-                   struct effects *out) MUST_CHECK;
-/* Finds or creates the service and the entry. Returns 0, ERR_LIMIT or ERR_NOMEM. */
-int entry_find_or_create(struct registry *r, const char *service, const struct instance_spec *spec, struct entry **out,
-                         struct err *x) MUST_CHECK;
-
 #endif

@@ -227,7 +227,6 @@ int table_insert(struct table *t, struct answer_node *n, struct retire_batch *ba
     if (was_empty)
         shard->n_used++;
     shard->n_live++;
-    t->n++;
     return 0;
 }
 
@@ -242,7 +241,6 @@ void table_remove(struct table *t, struct answer_node *n)
             continue;
         atomic_store_explicit(&s->slots[i], SLOT_TOMBSTONE, memory_order_release);
         shard->n_live--;
-        t->n--;
         return;
     }
 }

@@ -84,7 +84,6 @@ struct table_shard {
 
 struct table {
     struct table_shard shards[TABLE_SHARDS];
-    size_t n;
 };
 
 /* Initialises an empty table without allocating. */

@@ -25,8 +25,7 @@ static int parse(const char *text, size_t len, const char *address, bool allows_
                                            .address = address,
                                            .address_option = "[registry] services_address",
                                            .allows_leases = allows_leases,
-                                           .allows_overrides = allows_leases,
-                                           .lease_default_ms = 7000};
+                                           .allows_overrides = allows_leases};
     *e = (struct err){.code = 0};
     int rc = service_file_parse(copy, len, &o, f, warnings, e);
     free(copy);
@@ -186,7 +185,7 @@ static void backup_fields_are_read(void **state)
     static const char text[] =
         "{\"backup\": {\"version\": 1, \"registry\": \"0a1b\", \"time\": \"2026-12-17T14:00:00Z\"},\n"
         "\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"draining\": true}]}}";
-    accepts_with(text, NULL, true, "2: a 1-1-1-1-1 1.1.1.1 1 w1 p0 lease=7000 draining\n", "");
+    accepts_with(text, NULL, true, "2: a 1-1-1-1-1 1.1.1.1 1 w1 p0 draining\n", "");
     accepts_with(
         text, NULL, false, "2: a 1-1-1-1-1 1.1.1.1 1 w1 p0\n",
         "web.json:2: services.a[0].draining: ignored: use DRAIN to drain an instance defined in a service file\n");
@@ -255,7 +254,7 @@ static void leases_are_read_only_when_allowed(void **state)
     static const char text[] = "{\"services\": {\"a\": [{\"address\": \"1.1.1.1\", \"port\": 1, \"lease\": \"1m\"},"
                                "\"1.1.1.1:2\", {\"address\": \"1.1.1.1\", \"port\": 3, \"lease\": \"0\"}]}}";
     accepts_with(text, NULL, true,
-                 "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 lease=60000\n1: a 1-1-1-1-2 1.1.1.1 2 w1 p0 lease=7000\n"
+                 "1: a 1-1-1-1-1 1.1.1.1 1 w1 p0 lease=60000\n1: a 1-1-1-1-2 1.1.1.1 2 w1 p0\n"
                  "1: a 1-1-1-1-3 1.1.1.1 3 w1 p0\n",
                  "");
     accepts_with(

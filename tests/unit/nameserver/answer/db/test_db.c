@@ -78,6 +78,14 @@ static void host_addresses_are_replaced_as_a_whole(void **state)
     answer_db_free(db);
 }
 
+static size_t count_names(const struct table *t)
+{
+    size_t n = 0;
+    for (size_t i = 0; i < TABLE_SHARDS; i++)
+        n += t->shards[i].n_live;
+    return n;
+}
+
 static void failed_name_leaves_no_ancestors(void **state)
 {
     struct answer_db *db;
@@ -93,11 +101,11 @@ static void failed_name_leaves_no_ancestors(void **state)
         if (!heap_reset())
             break;
         assert_int_equal(rc, ERR_NOMEM);
-        assert_int_equal(snap->table.n, 0);
+        assert_int_equal(count_names(&snap->table), 0);
     }
-    assert_int_equal(snap->table.n, 4);
+    assert_int_equal(count_names(&snap->table), 4);
     snapshot_unpublish(db, snap, &apex, node);
-    assert_int_equal(snap->table.n, 0);
+    assert_int_equal(count_names(&snap->table), 0);
     snapshot_retire(db, snap, false);
     answer_db_free(db);
 }

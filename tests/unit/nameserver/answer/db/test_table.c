@@ -102,7 +102,6 @@ static void table_matches_array_model(void **state)
             n += nodes[i] != NULL;
         }
         table_each(&table, count_node, &seen);
-        assert_int_equal(table.n, n);
         assert_int_equal(seen, n);
         retire_free_all(&batch);
     }
@@ -153,7 +152,9 @@ static void reserve_prevents_resize(void **state)
     for (unsigned i = 0; i < NAMES; i++)
         insert_or_remove(i);
     assert_null(batch.first);
-    assert_int_equal(table.n, NAMES);
+    size_t seen = 0;
+    table_each(&table, count_node, &seen);
+    assert_int_equal(seen, NAMES);
     for (unsigned i = 0; i < NAMES; i++) {
         insert_or_remove(i);
         free(original_nodes[i]);
