@@ -171,7 +171,6 @@ static int push_saved_health(struct server *s, const struct store_record *rec)
     entry->record.service = memcpy(entry->names, rec->service, service_size);
     entry->record.id = memcpy(entry->names + service_size, rec->id, id_size);
     entry->record.check_tags = memcpy(entry->names + service_size + id_size, rec->check_tags, tags_size);
-    list_init(&entry->link);
     list_push(&s->saved_health, &entry->link);
     return 0;
 }

@@ -4,6 +4,7 @@
 
 #define DNS_HEADER_LEN     12
 #define DNS_NAME_MAX       255
+#define DNS_PORT           53
 #define DNS_LABEL_MAX      63
 #define DNS_UDP_MIN        512  /* UDP size limit without EDNS (RFC 1035 section 4.2.1). */
 #define DNS_UDP_MAX        1232 /* Largest UDP response that we send (DNS Flag Day 2020). */

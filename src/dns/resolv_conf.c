@@ -2,16 +2,15 @@
 
 #include <arpa/inet.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/array.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
+#include "dns/proto.h"
 
-#define DNS_PORT 53
-#define SPACES   " \t\r\n"
+#define SPACES " \t\r\n"
 
 bool resolv_conf_parse_server(const char *text, struct forward_server *out)
 {

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "platform/config/digest.h"
 #include "api/render/render.h"
 
@@ -36,7 +37,7 @@ static size_t count_equal(const struct node_list *nodes, const char *digest)
 
     for (const struct owner *node = nodes->self; node != NULL; node = node->next) {
         const char *other = digest_of(nodes, node);
-        if (other != NULL && strcmp(other, digest) == 0)
+        if (cstr_equal(other, digest))
             n++;
     }
     return n;

@@ -10,6 +10,7 @@
 #include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
+#include "base/text/number.h"
 #include "model/registry/check.h"
 
 #define REPLY_LINE_MAX 1024 /* bytes; enough for an error prefix and a message of ERR_TEXT_MAX */
@@ -132,12 +133,7 @@ static uint32_t parse_integer(struct reader *r, const char *line, size_t len)
 {
     uint64_t n = 0;
 
-    for (size_t i = 1; i < len; i++) {
-        if (line[i] < '0' || line[i] > '9' || n > UINT32_MAX / 10)
-            r->code = ERR_FORMAT;
-        n = n * 10 + (uint64_t)(line[i] - '0');
-    }
-    if (len < 2 || n > UINT32_MAX)
+    if (!number_parse_bytes(line + 1, len - 1, 0, UINT32_MAX, &n))
         r->code = ERR_FORMAT;
     return r->code == 0 ? (uint32_t)n : 0;
 }

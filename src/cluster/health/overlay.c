@@ -9,7 +9,6 @@
 #include <stdlib.h>
 
 #include "base/minmax.h"
-#include "cluster/health/confirm.h"
 #include "cluster/health/silent_clients.h"
 #include "cluster/health/stand_in.h"
 #include "cluster/store/record.h"

@@ -4,6 +4,7 @@
 
 #include "base/hash.h"
 #include "base/minmax.h"
+#include "base/text/cstr.h"
 #include "cluster/health/confirm.h"
 #include "cluster/membership/messages.h"
 #include "cluster/store/record.h"
@@ -75,7 +76,7 @@ static uint64_t key_of(const struct silent_clients *s, const struct instance *i)
     char path[RECORD_PATH_MAX];
     const char *holder = attribute_text(i->spec, ATTRIBUTE_HOLDER);
     (void)record_path(i->service->name, i->spec->id, path);
-    return hash_text(path, context_hash(s->deps->ctx, holder != NULL ? holder : ""));
+    return hash_text(path, context_hash(s->deps->ctx, cstr_or_empty(holder)));
 }
 
 static struct client_record *find_client(const struct silent_clients *s, uint64_t key)

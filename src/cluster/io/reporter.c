@@ -12,7 +12,6 @@
 #include "base/minmax.h"
 #include "cluster/io/private.h"
 #include "control/notify/io/module.h"
-#include "model/registry/check.h"
 
 #define SUBJECT_MAX       256
 #define PROBE_TIMEOUT_MS  2000

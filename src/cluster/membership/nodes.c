@@ -282,7 +282,7 @@ int node_set_key(struct node *n, const struct node_value *value, int64_t revisio
     n->is_forgotten = mark_applies(n);
     n->owner.reads_consul = value->reads_consul != 0;
     node_set_host(n, address);
-    set_ns_offer(n, value->ns_offer != NULL ? value->ns_offer : "");
+    set_ns_offer(n, cstr_or_empty(value->ns_offer));
     return 0;
 }
 

@@ -8,6 +8,7 @@
  * If the outcome of a transaction is unknown, the node advances the fence so that it cannot commit later, and resends
  * the values. If another node has become the leader, unsaved leader-only values are dropped, because that node has
  * continued from the stored state. */
+#include "base/text/cstr.h"
 #include "cluster/store/private.h"
 #include "base/text/ascii.h"
 
@@ -70,7 +71,7 @@ void cluster_store_publish_digest(struct cluster_store *s, const char *digest)
 {
     char key[KV_KEY_MAX];
     const struct node *self = membership_self(s->membership);
-    if (!cluster_store_is_current(s) || (self->digest != NULL && strcmp(self->digest, digest) == 0))
+    if (!cluster_store_is_current(s) || cstr_equal(self->digest, digest))
         return;
     snprintf(key, sizeof(key), KV_DIGEST "%s", self->name);
     if (!cluster_kv_is_queued(s, key))

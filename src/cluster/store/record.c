@@ -10,7 +10,6 @@
 #include "base/text/cstr.h"
 #include "cluster/fields.h"
 #include "model/registry/cluster/host.h"
-#include "model/registry/registry.h"
 
 #define NUMBER_SIZE sizeof("65535")
 #define VALUE_MAX   (1024 * 1024) /* Larger than any value that the highest configurable limits allow. */

@@ -7,9 +7,8 @@
  *              put `actors`, if clients requested any of the writes: a delete has no value that could name them */
 #include "cluster/store/private.h"
 
-#include <string.h>
-
 #include "base/array.h"
+#include "base/text/cstr.h"
 #include "cluster/fields.h"
 
 #define BARRED_MAX 3 /* A create that its barrier has stopped this often is sent without it. */
@@ -29,7 +28,7 @@ struct last_writer last_writer_parse(const struct cluster_store *s, const struct
     struct last_writer last = {0};
     if (fields_parse_short(last_rows, N_LAST_ROWS, kv->value, kv->value_len, scratch, &last) != 0)
         return (struct last_writer){0};
-    bool is_this_node = last.node != NULL && strcmp(last.node, s->ctx->options.node) == 0;
+    bool is_this_node = cstr_equal(last.node, s->ctx->options.node);
     bool is_this_process = is_this_node && last.incarnation == session_status(s->membership)->incarnation;
     if (!is_this_process)
         last.batch = 0;

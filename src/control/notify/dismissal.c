@@ -5,7 +5,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/text/cstr.h"
 #include "control/notify/private.h"
 
 #define DISMISSAL_KEY "alerts"

@@ -269,7 +269,7 @@ static enum tag_state judge_tag(const struct service *s, const char *tag)
  * wait. `tag` is "" for the name of the service. */
 static bool awaits_outage(struct alert_tracker *tracker, const struct occasion *o, const char *tag, bool is_failing)
 {
-    bool is_overdue = o->overdue_outage != NULL && strcmp(o->overdue_outage, tag) == 0;
+    bool is_overdue = cstr_equal(o->overdue_outage, tag);
     if (!is_failing || is_overdue) {
         allowance_end(&tracker->allowances, allowance_of_name(&tracker->allowances, ALLOWANCE_OUTAGE, o->name, tag));
         return false;

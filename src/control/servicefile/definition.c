@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 
 /* ── items ── */
@@ -136,7 +137,7 @@ static int describe_check(struct decoder *d, struct definition *def, const struc
     if (id != NULL && strlen(id) >= CHECK_ID_SIZE)
         return err_set(d->text.err, ERR_LIMIT, "%s: CheckID \"%.32s...\" has more than %d bytes", d->text.label, id,
                        CHECK_ID_SIZE - 1);
-    if (id != NULL && default_id != NULL && strcmp(id, default_id) == 0)
+    if (id != NULL && cstr_equal(id, default_id))
         id = NULL;
     const struct meta rows[] = {{META_CHECK, id},
                                 {META_CHECKNAME, c->name},

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "control/sync/import_private.h"
 
@@ -122,7 +123,7 @@ static void replace_nuls(char *text)
 {
     static const char nul[] = "\\u0000", replacement[] = "\\ufffd";
     for (char *at = strchr(text, '\\'); at != NULL && at[1] != '\0'; at = strchr(at + 2, '\\'))
-        if (strncmp(at, nul, strlen(nul)) == 0)
+        if (ascii_has_prefix(at, nul))
             memcpy(at, replacement, sizeof(replacement) - 1);
 }
 

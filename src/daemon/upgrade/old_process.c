@@ -22,7 +22,6 @@
 
 #include "base/io/file.h"
 #include "base/log.h"
-#include "base/minmax.h"
 #include "base/text/cstr.h"
 #include "daemon/server.h"
 #include "daemon/upgrade/handover.h"

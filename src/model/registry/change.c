@@ -4,8 +4,6 @@
  * this node makes. */
 #include "model/registry/change.h"
 
-#include <string.h>
-
 #include "base/minmax.h"
 #include "model/registry/emit.h"
 #include "model/registry/entry.h"

@@ -22,14 +22,12 @@ void registry_walk(struct registry *r, struct service *s, struct registry_cursor
         c->service = &CONTAINER_OF(s, struct service_entry, pub)->link;
         c->instance = &s->ordered;
     }
-    list_init(&c->link);
     list_push(&r->cursors, &c->link);
 }
 
 void registry_walk_copy(struct registry_cursor *to, const struct registry_cursor *from)
 {
     *to = *from;
-    list_init(&to->link);
     list_push(&to->registry->cursors, &to->link);
 }
 

@@ -10,6 +10,8 @@
 #include "model/registry/private.h"
 
 #define RETRY_MS 1000 /* Delay before a failed delete or state write is retried. */
+/* Of a search among the other instances of a service. It bounds the cost of a mass failure in a large one. */
+#define INSTANCE_SEARCH_MAX 1000
 
 /* The private state of an instance. There may be millions, so rarely needed data is allocated separately. */
 struct entry {

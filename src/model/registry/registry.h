@@ -215,13 +215,12 @@ int registry_restore(struct registry *r, const struct store_record *rec, uint64_
 int registry_restore_health(struct registry *r, const struct store_record *rec, uint64_t now_ms,
                             struct effects *out) MUST_CHECK;
 
+typedef int store_op_fn(const struct store_op *op, void *arg);
 /* Calls `each` with the operations that would copy the registry into an empty store, for use by registry_restore and
  * registry_restore_health. Stops at the first nonzero result and returns it. */
-int registry_save(const struct registry *r, uint64_t now_ms, int (*each)(const struct store_op *op, void *arg),
-                  void *arg) MUST_CHECK;
+int registry_save(const struct registry *r, uint64_t now_ms, store_op_fn *each, void *arg) MUST_CHECK;
 /* Like registry_save, but only for the expiries and health changes that a standalone store has failed to write. */
-int registry_save_failed(const struct registry *r, int (*each)(const struct store_op *op, void *arg),
-                         void *arg) MUST_CHECK;
+int registry_save_failed(const struct registry *r, store_op_fn *each, void *arg) MUST_CHECK;
 /* Returns the remaining lease time to hand to a new process, or UINT64_MAX if permanent. It is at least
  * session_grace_ms, so that clients have time to reconnect, and exactly that for a lease that is bound to a session. */
 uint64_t registry_remaining_ms(const struct registry *r, struct instance *i, uint64_t now_ms);

@@ -8,8 +8,7 @@
 
 /* Passes `each` the operation that stores the instance, and returns its result. Of a static instance, only the health
  * is saved. */
-static int save_instance(const struct registry *r, const struct instance *i,
-                         int (*each)(const struct store_op *op, void *arg), void *arg)
+static int save_instance(const struct registry *r, const struct instance *i, store_op_fn *each, void *arg)
 {
     bool is_static = registry_file(r, i) != NULL;
     const struct store_op op = {
@@ -26,8 +25,7 @@ static int save_instance(const struct registry *r, const struct instance *i,
 }
 
 /* Exports the IDs whose re-registration is blocked by DEREGISTER with HOLD. */
-static int save_holds(const struct registry *r, uint64_t now_ms, int (*each)(const struct store_op *op, void *arg),
-                      void *arg)
+static int save_holds(const struct registry *r, uint64_t now_ms, store_op_fn *each, void *arg)
 {
     int rc = 0;
     for (struct map_node *n = map_each(&r->instances, NULL); rc == 0 && n != NULL; n = map_each(&r->instances, n)) {
@@ -44,7 +42,7 @@ static int save_holds(const struct registry *r, uint64_t now_ms, int (*each)(con
     return rc;
 }
 
-static int save_settings(const struct registry *r, int (*each)(const struct store_op *op, void *arg), void *arg)
+static int save_settings(const struct registry *r, store_op_fn *each, void *arg)
 {
     struct store_op op = {.kind = STORE_SETTING, .service = "", .id = "", .revision = r->revision};
     uint64_t cursor = 0;
@@ -58,8 +56,7 @@ static int save_settings(const struct registry *r, int (*each)(const struct stor
     }
 }
 
-int registry_save(const struct registry *r, uint64_t now_ms, int (*each)(const struct store_op *op, void *arg),
-                  void *arg)
+int registry_save(const struct registry *r, uint64_t now_ms, store_op_fn *each, void *arg)
 {
     int rc = save_settings(r, each, arg);
     LIST_FOR_EACH (const struct service_entry, s, &r->order, link)
@@ -71,8 +68,7 @@ int registry_save(const struct registry *r, uint64_t now_ms, int (*each)(const s
 }
 
 /* Passes `each` the operation that makes up for a failed write of the instance, if there was one. */
-static int save_if_failed(const struct registry *r, struct instance *i,
-                          int (*each)(const struct store_op *op, void *arg), void *arg)
+static int save_if_failed(const struct registry *r, struct instance *i, store_op_fn *each, void *arg)
 {
     const struct entry *e = entry_of(i);
     bool awaits_retry = e->is_unsaved && e->retry_ms != 0;
@@ -85,7 +81,7 @@ static int save_if_failed(const struct registry *r, struct instance *i,
     return each(&op, arg);
 }
 
-int registry_save_failed(const struct registry *r, int (*each)(const struct store_op *op, void *arg), void *arg)
+int registry_save_failed(const struct registry *r, store_op_fn *each, void *arg)
 {
     int rc = 0;
     LIST_FOR_EACH (const struct service_entry, s, &r->order, link)

@@ -14,7 +14,6 @@
 #include "nameserver/answer/db/lookup.h"
 #include "nameserver/answer/rrset.h"
 #include "base/minmax.h"
-#include "dns/wire.h"
 
 #define WINDOW_GROWTH     8 /* Factor by which a window grows if it has too few distinct addresses. */
 #define TARGET_LABELS_MIN 4 /* Bytes of the shortest ID.SERVICE in wire format. */

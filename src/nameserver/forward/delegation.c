@@ -2,11 +2,11 @@
  * the configuration leaves free, so they get the same selection, retries and spoofing protection as upstreams. */
 #include "nameserver/forward/delegation.h"
 
+#include "dns/proto.h"
 #include "nameserver/forward/upstream.h"
 
-#define DNS_PORT 53
-#define NO_SLOT  FORWARD_SERVERS_MAX
-#define NS_MAX   13 /* NS records read per referral. */
+#define NO_SLOT FORWARD_SERVERS_MAX
+#define NS_MAX  13 /* NS records read per referral. */
 
 bool forward_zone_add_addresses(struct forward_zone *zone, const struct dns_name *name, const uint8_t *packet,
                                 size_t len, size_t at)

@@ -5,10 +5,10 @@
 
 #include "base/text/host_port.h"
 #include "base/text/number.h"
+#include "dns/proto.h"
 #include "platform/config/option.h"
 
 #define AT(field) .offset = offsetof(struct config_forward, field)
-#define DNS_PORT  53
 
 /* Stores the path of a resolv.conf file as the upstream. Returns ERR_BADARG if it is too long. */
 static int file_parse(const char *text, struct config_upstream *out, struct err *e)

@@ -292,9 +292,11 @@ static bool lacks_opt(const uint8_t *packet, size_t len)
 
 size_t forward_add_cookie(uint8_t *packet, size_t len, size_t limit, const uint8_t option[COOKIE_OPTION_LEN])
 {
-    if (len + DNS_OPT_LEN <= limit && lacks_opt(packet, len))
-        len = append_opt(packet, len);
-    return forward_add_option(packet, len, limit + COOKIE_OPTION_LEN, option, COOKIE_OPTION_LEN);
+    size_t cap = limit + COOKIE_OPTION_LEN;
+    size_t new_len = forward_add_option(packet, len, cap, option, COOKIE_OPTION_LEN);
+    if (new_len > len || len + DNS_OPT_LEN > limit || !lacks_opt(packet, len))
+        return new_len;
+    return forward_add_option(packet, append_opt(packet, len), cap, option, COOKIE_OPTION_LEN);
 }
 
 /* Returns how long the denial with this SOA may be cached at most (RFC 2308 section 5), or 0 if the RDATA is too short.

@@ -77,7 +77,7 @@ enum http_outcome consul_agent_service(struct http_call *call)
     snprintf(hash, sizeof(hash), "%016" PRIx64, hash_bytes(body->data + members_start, body->len - members_start, 1));
 
     const char *client_hash = http_param(call, "hash");
-    if (client_hash != NULL && strcmp(client_hash, hash) == 0) {
+    if (cstr_equal(client_hash, hash)) {
         bool must_wait = http_prepare_wait(call, TOPIC_SERVICE, i->service->name);
         if (must_wait)
             return HTTP_WAIT;

@@ -1,11 +1,11 @@
 #include "api/http/consul/follow.h"
 
-#include <string.h>
+#include "base/text/cstr.h"
 
 static bool is_of_agent(const struct registry *r, const struct instance *i, const char *node)
 {
     const char *agent = spec_meta(i->spec, META_AGENT);
-    return agent != NULL && strcmp(agent, node) == 0 && registry_file(r, i) == NULL;
+    return cstr_equal(agent, node) && registry_file(r, i) == NULL;
 }
 
 /* Registers the instance at `address`, unless a client changes it first. Returns false if it is there already. */

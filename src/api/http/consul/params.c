@@ -126,7 +126,7 @@ static bool has_node_meta(const struct instance *i, const char *pair)
     if (!consul_is_external(i)) /* A server or a host has only this pair. */
         return strcmp(key, META_NODE_META "consul-network-segment") == 0 && wanted[0] == '\0';
     const char *value = spec_meta(i->spec, key);
-    return value != NULL && strcmp(value, wanted) == 0;
+    return cstr_equal(value, wanted);
 }
 
 bool consul_has_tags(const struct http_call *call, const struct instance *i)

@@ -3,7 +3,6 @@
 #include "api/http/consul/consul.h"
 
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "api/http/cache.h"
 #include "base/text/ascii.h"

@@ -19,8 +19,6 @@
 #include "api/http/cache.h"
 #include "api/http/consul/ids.h"
 #include "api/http/io/server_private.h"
-#include "platform/net/sockets.h"
-#include "control/notify/io/module.h"
 #include "platform/sys/random.h"
 #include "model/registry/setting/value.h"
 

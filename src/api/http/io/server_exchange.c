@@ -269,7 +269,6 @@ void *exchange_new(void *httpd, const char *target, struct MHD_Connection *conne
     x->target = strdup(target);
     http_waiter_init(&x->waiter);
     list_init(&x->queue_link);
-    list_init(&x->link);
     list_push(&x->httpd->exchanges, &x->link);
     return x;
 }

@@ -126,7 +126,6 @@ static void start(struct httpd *h, struct MHD_Connection *connection, void **pee
     wheel_entry_init(&p->deadline);
     peer_arm_timeout(p);
     list_init(&p->handshaking);
-    list_init(&p->link);
     list_push(&h->connections, &p->link);
     acl_identify(fd, &h->operators, &p->client);
     if (admission_add(&h->admission, &p->admission, p->client.address) != 0)

@@ -16,6 +16,7 @@
 #include "base/minmax.h"
 #include "api/http/native/native.h"
 #include "api/http/list.h"
+#include "base/text/cstr.h"
 
 /* ── Prometheus ── */
 
@@ -339,7 +340,7 @@ enum http_outcome api_endpoints(struct http_call *call)
     const char *client_version = json_string_value(version_info);
     if (client_version == NULL && version_info != NULL && !json_is_null(version_info))
         return http_fail(call, 400, "version_info must be a string");
-    if (client_version != NULL && strcmp(client_version, d->version) == 0) {
+    if (cstr_equal(client_version, d->version)) {
         (void)!http_response_begin(call, 304, NULL);
         return HTTP_RESPONDED;
     }

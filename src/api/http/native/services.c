@@ -154,6 +154,8 @@ enum http_outcome api_overrides(struct http_call *call)
 
 /* ── drain, override, silence and deregister ── */
 
+#define PARAM_NAME_SIZE 16
+
 static uint16_t status_of(int code)
 {
     if (code == ERR_UNAVAILABLE || code == ERR_BLOCKED)
@@ -191,14 +193,17 @@ static enum http_outcome run_write(struct http_call *call, struct event ev)
     return HTTP_RESPONDED;
 }
 
-/* Returns true if a parameter is repeated or is not in `known`, which ends with NULL. */
-static bool has_other_params(struct http_call *call, const char *const *known)
+/* Returns true if a parameter is repeated, or is none of the route's. */
+static bool has_other_params(struct http_call *call)
 {
-    size_t n_unused = call->request->target.n_params;
-    for (const char *const *name = known; *name != NULL; name++)
-        if (http_param(call, *name) != NULL)
-            n_unused--;
-    return n_unused > 0;
+    char name[PARAM_NAME_SIZE];
+    size_t n_known = (http_param(call, "token") != NULL) + (http_param(call, "pretty") != NULL);
+    for (const char *at = call->route->query; *at != '\0'; at += strspn(at, " ")) {
+        CSTR_COPY_UNTIL(name, at, " ");
+        at += strlen(name);
+        n_known += http_param(call, name) != NULL;
+    }
+    return n_known < call->request->target.n_params;
 }
 
 static enum http_outcome fail_params(struct http_call *call)
@@ -209,8 +214,7 @@ static enum http_outcome fail_params(struct http_call *call)
 /* PUT /v1/services/SERVICE: overrides the service's DNS answer mode, or removes that override with ?reset=yes. */
 enum http_outcome api_set_answer(struct http_call *call)
 {
-    static const char *const known[] = {"answer", "reset", "token", "pretty", NULL};
-    if (has_other_params(call, known))
+    if (has_other_params(call))
         return fail_params(call);
     const char *reset = http_param(call, "reset");
     if (reset != NULL && strcmp(reset, "yes") != 0)
@@ -237,18 +241,13 @@ static bool has_override_params(const struct http_call *call)
            http_param(call, "reset") != NULL;
 }
 
-static enum http_outcome fail_override(struct http_call *call)
-{
-    return http_fail(call, 400, "invalid override: expected an instance with weight, priority or reset=yes");
-}
-
 /* Overrides the weight and priority of the instance in the path, or removes that override with ?reset=yes. */
 static enum http_outcome override_instance(struct http_call *call)
 {
     const char *reset = http_param(call, "reset");
     bool is_reset_invalid = reset != NULL && strcmp(reset, "yes") != 0;
     if (is_reset_invalid || http_param(call, "drain") != NULL)
-        return fail_override(call);
+        return http_fail(call, 400, "invalid override: expected an instance with weight, priority or reset=yes");
     struct event ev = {.type = EVENT_OVERRIDE, .service = call->args[0], .id = call->args[1]};
     ev.u.override = (struct override_request){
         .weight = http_param(call, "weight"), .priority = http_param(call, "priority"), .is_off = reset != NULL};
@@ -259,10 +258,9 @@ static enum http_outcome override_instance(struct http_call *call)
  * priority. Returns HTTP_EVENT for a valid request, and responds when it runs again with the result. */
 enum http_outcome api_modify_instance(struct http_call *call)
 {
-    static const char *const known[] = {"drain", "weight", "priority", "reset", "token", "pretty", NULL};
     struct event ev = {.type = EVENT_DRAIN, .service = call->args[0], .id = call->args[1]};
     bool is_off;
-    if (has_other_params(call, known))
+    if (has_other_params(call))
         return fail_params(call);
     if (has_override_params(call))
         return override_instance(call);
@@ -276,13 +274,10 @@ enum http_outcome api_modify_instance(struct http_call *call)
  * service. */
 enum http_outcome api_drain_host(struct http_call *call)
 {
-    static const char *const known[] = {"drain", "reason", "weight", "priority", "reset", "token", "pretty", NULL};
     struct event ev = {.type = EVENT_OVERRIDE, .id = call->args[0]};
     bool is_off;
-    if (has_other_params(call, known))
+    if (has_other_params(call))
         return fail_params(call);
-    if (has_override_params(call))
-        return fail_override(call);
     if (!read_drain(call, &is_off))
         return HTTP_RESPONDED;
     if (strchr(ev.id, '@') != NULL && !nodes_may_use(call->server->nodes, FEATURE_OWN_HOST))
@@ -294,7 +289,6 @@ enum http_outcome api_drain_host(struct http_call *call)
 /* PUT /v1/silences/SERVICE: sets or ends a silence, like SILENCE. Responds with the readable silences. */
 enum http_outcome api_silence(struct http_call *call)
 {
-    static const char *const known[] = {"duration", "note", "token", "pretty", NULL};
     const struct http_server *s = call->server;
     const struct render_context context = api_context(call);
     const struct silence_request request = {.service = call->args[0],
@@ -303,7 +297,7 @@ enum http_outcome api_silence(struct http_call *call)
                                             .client = &call->access};
     struct json j;
     struct err e;
-    if (has_other_params(call, known))
+    if (has_other_params(call))
         return fail_params(call);
     if (request.duration == NULL)
         return http_fail(call, 400, "missing duration parameter; example: ?duration=2h (0 ends a silence)");
@@ -327,14 +321,13 @@ enum http_outcome api_silence(struct http_call *call)
 /* DELETE /v1/alerts/SERVICE: like ALERTS DISMISS. "removed" says whether any alert has matched. */
 enum http_outcome api_dismiss(struct http_call *call)
 {
-    static const char *const known[] = {"id", "token", "pretty", NULL};
     const struct http_server *s = call->server;
     const struct dismissal_request request = {
         .service = call->args[0], .instance = http_param(call, "id"), .client = &call->access};
     struct err e;
     if (call->step > 0)
         return run_write(call, (struct event){.type = EVENT_DISMISS});
-    if (has_other_params(call, known))
+    if (has_other_params(call))
         return fail_params(call);
     if (s->notify == NULL)
         return http_fail(call, 503, "alerts are not available");

@@ -6,7 +6,6 @@
 #include <stdio.h>
 
 #include "api/http/consul/filter.h"
-#include "base/err.h"
 #include "base/must.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"

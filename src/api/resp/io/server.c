@@ -22,7 +22,6 @@
 #include <unistd.h>
 
 #include "platform/net/sockopt.h"
-#include "control/notify/io/module.h"
 #include "base/minmax.h"
 #include "api/resp/io/server_private.h"
 #include "api/resp/watch.h"

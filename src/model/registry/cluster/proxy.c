@@ -21,7 +21,6 @@
 #include "model/registry/emit.h"
 #include "model/registry/entry.h"
 #include "model/registry/health/check_tags.h"
-#include "model/registry/health/checks.h"
 #include "model/registry/health/protection.h"
 #include "model/registry/health/results.h"
 #include "model/registry/lease/overdue.h"

@@ -14,10 +14,9 @@
  *   EFFECT_GAP makes watchers resynchronize afterwards. */
 #include "model/registry/cluster/replica.h"
 
-#include <string.h>
-
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/text/cstr.h"
 #include "model/registry/change.h"
 #include "model/registry/emit.h"
 #include "model/registry/entry.h"
@@ -68,7 +67,7 @@ static void update_spec(struct registry *r, const struct replica_update *c, uint
  * `rise` nor `remove=` applies. */
 static bool has_failed_with_node(const struct store_record *rec)
 {
-    return rec->health_reason != NULL && strcmp(rec->health_reason, NODE_DOWN_REASON) == 0;
+    return cstr_equal(rec->health_reason, NODE_DOWN_REASON);
 }
 
 /* Gives a full lease to an instance that a replicated record assigns to this node. If this node did not own it before,

@@ -15,8 +15,6 @@
 #include "model/registry/private.h"
 #include "model/registry/write/op.h"
 
-#define HOLDER_SEARCH_MAX 1000 /* Bounds the cost of a mass failure in a large service. */
-
 void check_tags_tally(struct tag_tally *tally, const struct instance *i, size_t k, const struct check_state *c)
 {
     const struct check_spec *check = &i->checks->specs[k];
@@ -61,7 +59,7 @@ static bool has_other_holder(const struct instance *i, const char *tag)
     LIST_FOR_EACH (const struct instance, other, &i->service->ordered, link) {
         if (other != i && is_working(other) && spec_has_check_tag(other->spec, tag))
             return true;
-        if (++n_seen == HOLDER_SEARCH_MAX)
+        if (++n_seen == INSTANCE_SEARCH_MAX)
             break;
     }
     return false;

@@ -5,7 +5,6 @@
 #include "model/registry/health/checks.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/lease/silence.h"
-#include "model/registry/private.h"
 
 struct evidence evidence_begin(const struct instance *i, uint64_t now_ms)
 {

@@ -144,7 +144,7 @@ static struct ttl_selection select_reported(const struct entry *e, const char *n
         char buffer[CHECK_ID_SIZE];
         const char *id = spec_check_id(e->pub.spec, i, buffer);
         bool has_selected = s.end != 0;
-        if (id != NULL && strcmp(id, name) == 0)
+        if (cstr_equal(id, name))
             s = select_one(i);
         else if (!has_selected && is_tag_or_position(e, i, name))
             s = select_one(i);

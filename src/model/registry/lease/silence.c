@@ -7,14 +7,12 @@
 
 #include "base/minmax.h"
 #include "model/registry/emit.h"
-#include "model/registry/health/checks.h"
 #include "model/registry/lease/holder.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/lease/timer.h"
 
 #define SILENT_PERCENT 90    /* Of the lease, which leaves time to grade the instance before that ends. */
-#define SEARCH_MAX     1000  /* Bounds the cost of a mass failure in a large service. */
 #define EXTENSION_MS   10000 /* A revoked token is noticed within this time. */
 
 /* ── beginning and end ── */
@@ -124,7 +122,7 @@ bool instance_has_only_standbys(const struct instance *i)
     bool has_standby = false;
     unsigned n_seen = 0;
     LIST_FOR_EACH (const struct instance, other, &i->service->ordered, link) {
-        if (++n_seen > SEARCH_MAX)
+        if (++n_seen > INSTANCE_SEARCH_MAX)
             break;
         if (other == i || instance_grade(other) != GRADE_UP || is_suspected(other))
             continue;

@@ -43,7 +43,6 @@ struct account *account_get(struct accounts *all, const char *token)
     if (a == NULL)
         return NULL;
     memcpy(a->token, token, len + 1);
-    list_init(&a->link);
     list_push(&all->order, &a->link);
     map_insert(&all->by_token, &a->node, hash_bytes(token, len, all->key));
     return a;

@@ -23,7 +23,6 @@
 #include "model/registry/change.h"
 #include "model/registry/emit.h"
 #include "model/registry/override/apply.h"
-#include "model/registry/quota/enforce.h"
 #include "model/registry/token/request.h"
 
 #define CONFLICTS_MAX 5
@@ -68,7 +67,6 @@ static struct setting_write *write_new(struct registry *r, const struct registry
         return NULL;
     }
     w->since_ms = now_ms;
-    list_init(&w->link);
     list_push(&w->entry->writes, &w->link);
     w->entry->n_writes++;
     return w;

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/must.h"
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "model/registry/store.h"
@@ -94,7 +95,7 @@ static bool decode_value(const struct registry_setting *s, struct stored_token *
     out->is_revoked = strcmp(state, REVOKED) == 0;
     if (out->is_revoked)
         return true;
-    if (strncmp(state, VALID, strlen(VALID)) != 0)
+    if (!ascii_has_prefix(state, VALID))
         return false;
     const char *rights = state + strlen(VALID);
     out->rights = s->value + (rights - text);

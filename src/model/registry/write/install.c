@@ -5,7 +5,6 @@
 
 #include <string.h>
 
-#include "base/minmax.h"
 #include "model/registry/change.h"
 #include "model/registry/cluster/host.h"
 #include "model/registry/entry.h"

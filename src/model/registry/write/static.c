@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/text/ascii.h"
 #include "model/registry/entry.h"
 #include "model/registry/lease/session.h"
 #include "model/registry/private.h"
@@ -79,7 +80,7 @@ const char *registry_source(const struct registry *r, const struct instance *i, 
     const char *file = registry_file(r, i);
     if (file == NULL)
         return attribute_text(i->spec, ATTRIBUTE_SOURCE);
-    bool is_imported = strncmp(file, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0;
+    bool is_imported = ascii_has_prefix(file, IMPORT_ORIGIN);
     snprintf(buffer, SOURCE_MAX + 1, "%s%s", is_imported ? "" : "file ", file);
     return buffer;
 }
@@ -223,7 +224,7 @@ const char *registry_origin(const struct registry *r, const char *service, const
     const char *origin = registry_file(r, instance);
     if (origin == NULL)
         return NULL;
-    bool is_imported = strncmp(origin, IMPORT_ORIGIN, strlen(IMPORT_ORIGIN)) == 0;
+    bool is_imported = ascii_has_prefix(origin, IMPORT_ORIGIN);
     enum origin_kind actual_kind = is_imported ? ORIGIN_ETCD : ORIGIN_FILE;
     if (actual_kind != kind)
         return NULL;

@@ -22,7 +22,6 @@
 #include "nameserver/answer/db/snapshot.h"
 #include "base/hash.h"
 #include "base/io/clock.h"
-#include "base/minmax.h"
 #include "base/must.h"
 #include "dns/wire.h"
 #include "nameserver/forward/wire.h"
