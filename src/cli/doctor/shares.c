@@ -61,34 +61,12 @@ bool shares_differ(const struct shares *s, enum shares_column sample, enum share
     return chi_squared > limit;
 }
 
-bool shares_is_constant(const struct shares *s, enum shares_column column)
-{
-    for (size_t i = 0; i < s->n; i++)
-        if (s->rows[i].counts[SHARES_CONFIGURED] > 0 && s->rows[i].counts[column] == s->totals[column])
-            return true;
-    return false;
-}
-
-bool shares_has_mixed_weights(const struct shares *s)
-{
-    const uint64_t *previous = NULL;
-    for (size_t i = 0; i < s->n; i++) {
-        const uint64_t *counts = s->rows[i].counts;
-        if (counts[SHARES_BEFORE] == 0 || counts[SHARES_LOOKUPS] == 0 || counts[SHARES_AFTER] == 0)
-            continue;
-        if (previous != NULL && previous[SHARES_CONFIGURED] != counts[SHARES_CONFIGURED])
-            return true;
-        previous = counts;
-    }
-    return false;
-}
-
 void shares_write_text(const struct shares *s, int indent, struct buf *out)
 {
     buf_printf(out, "%*s CONFIGURED  OBSERVED  ADDRESS\n", indent, "");
     for (size_t i = 0; i < s->n && i < TEXT_ROWS_MAX; i++)
         buf_printf(out, "%*s %9.1f%% %8.1f%%  %s\n", indent, "", 100 * fraction(s, i, SHARES_CONFIGURED),
-                   100 * fraction(s, i, SHARES_OBSERVED), s->rows[i].address);
+                   100 * fraction(s, i, SHARES_LOOKUPS), s->rows[i].address);
     if (s->n > TEXT_ROWS_MAX)
         buf_printf(out, "%*s --json lists all %zu addresses.\n", indent, "", s->n);
 }
@@ -106,7 +84,7 @@ void shares_write_json(const struct shares *s, struct json *j)
         json_open(j, NULL, '{');
         json_text(j, "address", s->rows[i].address);
         write_percent(j, "configured", fraction(s, i, SHARES_CONFIGURED));
-        write_percent(j, "observed", fraction(s, i, SHARES_OBSERVED));
+        write_percent(j, "observed", fraction(s, i, SHARES_LOOKUPS));
         json_close(j, '}');
     }
     json_close(j, ']');

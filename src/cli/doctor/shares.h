@@ -11,11 +11,9 @@
 
 enum shares_column {
     SHARES_CONFIGURED, /* the weights */
-    SHARES_SERVER,     /* responses from rollcalld */
-    SHARES_LOOKUPS,    /* results of getaddrinfo in the current round */
+    SHARES_LOOKUPS,    /* results of getaddrinfo in the latest round */
     SHARES_BEFORE,     /* responses from the host's name server before those lookups */
     SHARES_AFTER,      /* the same, after those lookups */
-    SHARES_OBSERVED,   /* results of getaddrinfo in all rounds */
     SHARES_COLUMNS,
 };
 
@@ -34,11 +32,6 @@ void shares_add(struct shares *s, enum shares_column column, const char *address
 void shares_clear(struct shares *s, enum shares_column column);
 /* Returns true if the proportions of two columns differ by far more than sampling error; false if one is empty. */
 bool shares_differ(const struct shares *s, enum shares_column sample, enum shares_column reference);
-/* Returns true if one configured address has the whole count of the column. */
-bool shares_is_constant(const struct shares *s, enum shares_column column);
-/* Returns true if addresses with different configured weights have each come first in all three samples of the current
- * round: before, during and after the lookups. */
-bool shares_has_mixed_weights(const struct shares *s);
 /* Appends a table of each address's configured and observed percentage. A long table is cut short with a note. */
 void shares_write_text(const struct shares *s, int indent, struct buf *out);
 /* Writes the member "shares": an array with each address's configured and observed percentage. */

@@ -115,7 +115,8 @@ def test_sorting(server, lan, answer):
 
 def test_fixed_order(server, lan):
     start(lan, server, lan.client, order="fixed")
-    assert_warning(finding(lan, lan.register(NEIGHBOURS)), "order = fixed", "order = rotate")
+    found = finding(lan, lan.register(NEIGHBOURS))
+    assert found["state"] == "ok" and "`order`" in found["message"] and 100 in column(found, "observed").values(), found
 
 
 def test_mixed_address_families(server, lan):
@@ -145,8 +146,8 @@ def test_expiring_responses_raise_no_false_alarm(server, lan, cache):
 def test_shuffling_cache(server, lan):
     start(lan, server, lan.client, answer="all")
     lan.start_cache("dnsmasq", lan.client)
-    assert_warning(finding(lan, lan.register({"10.1.0.5": 99, "10.1.0.6": 1})), "a cache shuffles",
-                   "--answer balanced")
+    found = finding(lan, lan.register({"10.1.0.5": 99, "10.1.0.6": 1}))
+    assert "a cache that shuffles addresses" in found["advice"], found
 
 
 def test_client_behind_a_cache_on_another_host(server, lan):
@@ -168,11 +169,11 @@ def test_only_the_remote_cache_is_known(server, lan, cache):
     assert finding(lan, lan.register(WEIGHTED), knows_server=False)["state"] == "ok"
 
 
-def test_static_records(server, lan):
+def test_static_name_has_no_weights(server, lan):
     zone = lan.client.write("zone", "".join(f"static A {address}\n" for address in NEIGHBOURS))
     start(lan, server, lan.client, zone_file=zone)
-    found = finding(lan, "static.service.local")
-    assert found["state"] == "warning" and "zone file" in found["message"] and len(found["shares"]) == 4
+    findings = json.loads(doctor(lan, "--json", "static.service.local"))
+    assert [f["state"] for f in findings if f["check"] in ("lookup", "balance")] == ["ok"], findings
 
 
 def test_nscd(server, lan):
