@@ -44,8 +44,6 @@ libcli_a_SOURCES = \
 	src/cli/doctor/dns_query.h \
 	src/cli/doctor/doctor.c \
 	src/cli/doctor/doctor.h \
-	src/cli/doctor/engines.c \
-	src/cli/doctor/engines.h \
 	src/cli/doctor/host.c \
 	src/cli/doctor/host_files.c \
 	src/cli/doctor/host_files.h \

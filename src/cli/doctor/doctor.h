@@ -112,10 +112,8 @@ bool doctor_has_upstream(struct doctor *d, const char *host, const char *port);
 /* Gets an upstream from INFO, as HOST:PORT and in its parts. Returns false after the last one. */
 bool doctor_upstream(struct doctor *d, unsigned index, char address[INFO_ITEM_TEXT_MAX], char host[CLIENT_ADDRESS_MAX],
                      char port[DOCTOR_PORT_MAX]);
-/* Returns true if a list of addresses in the server's INFO, such as dns_listen, has this one. */
-bool doctor_info_lists(struct doctor *d, const char *field, const char *host, const char *port);
-/* Returns true if `address` is that of a container engine's bridge which does not exist at present, and rollcalld will
- * respond on its port 53 when it does. That is no fault, and a query to it would only time out. */
+/* Returns true if `address` is the default one of a container engine's bridge which does not exist at present, and
+ * rollcalld will respond on its port 53 when it does. That is no fault, and a query to it would only time out. */
 bool doctor_awaits_bridge(struct doctor *d, const char *address);
 /* Returns true for 127.0.0.0/8 and ::1. */
 bool doctor_is_loopback(const char *address);

@@ -11,7 +11,6 @@
 #include "base/text/ascii.h"
 #include "base/xalloc.h"
 #include "cli/cluster_status.h"
-#include "cli/doctor/engines.h"
 
 /* ── server discovery through INFO ── */
 
@@ -52,7 +51,8 @@ static void choose_domain(struct doctor *d)
         strcpy(d->domain, "service.local");
 }
 
-bool doctor_info_lists(struct doctor *d, const char *field, const char *host, const char *port)
+/* Returns true if a list of addresses in the server's INFO, such as dns_listen, has this one. */
+static bool info_lists(struct doctor *d, const char *field, const char *host, const char *port)
 {
     char list[DOCTOR_LISTEN_MAX], item_host[CLIENT_ADDRESS_MAX], item_port[DOCTOR_PORT_MAX];
     char *rest = NULL;
@@ -66,10 +66,21 @@ bool doctor_info_lists(struct doctor *d, const char *field, const char *host, co
     return false;
 }
 
+/* Returns true for the host's address on the default bridge of Docker or Podman, unless that is configured. */
+static bool is_bridge_address(const char *address)
+{
+    return strcmp(address, "172.17.0.1") == 0 || strcmp(address, "10.88.0.1") == 0;
+}
+
+bool doctor_awaits_bridge(struct doctor *d, const char *address)
+{
+    return d->is_server_local && is_bridge_address(address) && info_lists(d, "missing_listen", address, "53");
+}
+
 /* Returns true for an address that many hosts have, and that therefore does not identify another host. */
 static bool is_host_internal(const char *address)
 {
-    return doctor_is_loopback(address) || strcmp(address, DOCKER_GATEWAY) == 0 || strcmp(address, PODMAN_GATEWAY) == 0;
+    return doctor_is_loopback(address) || is_bridge_address(address);
 }
 
 /* Sets d->address and d->port to the first DNS listener in INFO that this host can reach, preferring port 53, which
@@ -87,7 +98,7 @@ static void choose_address(struct doctor *d, const struct client *c)
     for (const char *item = strtok_r(list, ",", &rest); item != NULL; item = strtok_r(NULL, ",", &rest)) {
         if (!doctor_split_address(item, host, port))
             continue;
-        if (doctor_info_lists(d, "missing_listen", host, port))
+        if (info_lists(d, "missing_listen", host, port))
             continue;
         if (strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0)
             strcpy(host, d->server);
@@ -204,7 +215,7 @@ static void use_node_address(struct doctor *d, const char *item, struct snippet_
     if (!doctor_split_address(info_item_text(item, "address", address), host, port))
         return;
     const char *wildcard = strchr(host, ':') != NULL ? "::" : "0.0.0.0";
-    if (doctor_info_lists(d, "dns_listen", host, d->port) || doctor_info_lists(d, "dns_listen", wildcard, d->port))
+    if (info_lists(d, "dns_listen", host, d->port) || info_lists(d, "dns_listen", wildcard, d->port))
         strcpy(out->address, host);
 }
 

@@ -126,19 +126,17 @@ def test_server_on_the_bridge_serves_containers(host, engine, bridge, gateway):
     assert [f["state"] for f in host.findings()] == ["ok"]
 
 
-@pytest.mark.parametrize("engine, files, gateway", [
-    ("docker", {"etc/docker/daemon.json": '{"bip": "192.168.9.7/24", "dns": []}'}, "192.168.9.7"),
-    ("docker", {"etc/docker/daemon.json": '{"bip": '}, DOCKER),
-    ("docker", {"etc/docker/daemon.json": '{"bridge": "own0"}'}, "172.30.0.1"),
-    ("podman", {"etc/containers/containers.conf": '#dns_servers = ["8.8.8.8"]\n default_subnet = "10.99.0.0/16"'},
-     "10.99.0.1"),
+@pytest.mark.parametrize("engine, files", [
+    ("docker", {"etc/docker/daemon.json": '{"bip": "172.30.0.1/16", "dns": []}'}),
+    ("docker", {"etc/docker/daemon.json": '{"bip": '}),
+    ("podman", {"etc/containers/containers.conf": '#dns_servers = ["8.8.8.8"]\n default_subnet = "172.30.0.0/16"'}),
 ])
-def test_gateway_follows_the_engine(host, engine, files, gateway):
+def test_engine_without_name_servers_of_its_own_follows_resolv_conf(host, engine, files):
     host.install(engine)
     host.write(files)
     host.add_bridge("own0", "172.30.0.1")
-    host.list("127.0.0.1", gateway)
-    host.start(gateway)
+    host.list("127.0.0.1", "172.30.0.1")
+    host.start("172.30.0.1")
     host.assert_no_findings()
 
 
