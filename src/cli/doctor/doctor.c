@@ -319,24 +319,6 @@ bool doctor_is_rollcalld(const struct doctor *d, const char *address)
     return ascii_has_prefix(program, "rollcall");
 }
 
-bool doctor_upstream(struct doctor *d, unsigned index, char address[INFO_ITEM_TEXT_MAX], char host[CLIENT_ADDRESS_MAX],
-                     char port[DOCTOR_PORT_MAX])
-{
-    char item[DOCTOR_LISTEN_MAX];
-    server_info_row(buf_cstr(&d->info), "upstream_", index, item, sizeof(item));
-    info_item_text(item, "address", address);
-    return doctor_split_address(address, host, port);
-}
-
-bool doctor_has_upstream(struct doctor *d, const char *host, const char *port)
-{
-    char address[INFO_ITEM_TEXT_MAX], found_host[CLIENT_ADDRESS_MAX], found_port[DOCTOR_PORT_MAX];
-    for (unsigned i = 0; doctor_upstream(d, i, address, found_host, found_port); i++)
-        if (strcmp(found_host, host) == 0 && strcmp(found_port, port) == 0)
-            return true;
-    return false;
-}
-
 bool doctor_is_loopback(const char *address)
 {
     return ascii_has_prefix(address, "127.") || strcmp(address, "::1") == 0;

@@ -28,6 +28,9 @@
 #define DOCTOR_SEARCH_MAX 1536
 #define DOCTOR_FILE_MAX   65536
 
+#define LOCAL_RESOLVER     "127.0.0.80"
+#define RESOLVER_ADDRESSES ROLLCALL_CONFIG_DIR "/resolver/name-servers" /* exists after `rollcall resolver enable` */
+
 #define RESOLVED_STUB "127.0.0.53"
 #define NSCD_ADVICE   "# File: /etc/nscd.conf\n# Then: systemctl restart nscd\nenable-cache hosts no\n"
 
@@ -107,11 +110,6 @@ void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX]);
 void doctor_query_version(const struct doctor *d, const char *address, char out[DOCTOR_NAME_MAX]);
 /* Returns true if the name server on port 53 of `address` says that it is rollcalld. */
 bool doctor_is_rollcalld(const struct doctor *d, const char *address);
-/* Returns true if the server's INFO lists this upstream. */
-bool doctor_has_upstream(struct doctor *d, const char *host, const char *port);
-/* Gets an upstream from INFO, as HOST:PORT and in its parts. Returns false after the last one. */
-bool doctor_upstream(struct doctor *d, unsigned index, char address[INFO_ITEM_TEXT_MAX], char host[CLIENT_ADDRESS_MAX],
-                     char port[DOCTOR_PORT_MAX]);
 /* Returns true if `address` is the default one of a container engine's bridge which does not exist at present, and
  * rollcalld will respond on its port 53 when it does. That is no fault, and a query to it would only time out. */
 bool doctor_awaits_bridge(struct doctor *d, const char *address);
@@ -143,7 +141,7 @@ void doctor_hosts(struct doctor *d);      /* checks that /etc/hosts does not ove
 void doctor_resolv(struct doctor *d);     /* checks that the host's name servers resolve the service domain */
 void doctor_nscd(struct doctor *d);       /* warns and sets uses_nscd if nscd caches host lookups */
 void doctor_forwarding(struct doctor *d); /* checks forwarding if rollcalld is the host's only name server */
-void doctor_search(struct doctor *d);     /* checks that rollcalld resolves the search domains as its upstreams do */
+void doctor_search(struct doctor *d);     /* checks the search domains, and the per-link domains of systemd-resolved */
 void doctor_containers(struct doctor *d); /* checks the name servers that Docker and Podman give to containers */
 void doctor_lookup(struct doctor *d);     /* compares getaddrinfo with the server's response; sets is_name_resolved */
 void doctor_ports(struct doctor *d);      /* warns if the name's instances have different ports */

@@ -14,12 +14,10 @@
 
 #define RESOLVED_SOCKET "/run/systemd/resolve/io.systemd.Resolve"
 #define NSCD_SOCKET     "/run/nscd/socket"
-#define LOCAL_RESOLVER  "127.0.0.80"
 
-/* `rollcall resolver enable` leaves these files. */
-#define RESOLVER_ADDRESSES ROLLCALL_CONFIG_DIR "/resolver/name-servers"
-#define RESOLVER_OF_1_1    ROLLCALL_CONFIG_DIR "/resolver/owner"
-#define RESOLVER_OF_1_0    ROLLCALL_CONFIG_DIR "/cluster/resolver"
+/* Earlier releases have left these files instead of RESOLVER_ADDRESSES. */
+#define RESOLVER_OF_1_1 ROLLCALL_CONFIG_DIR "/resolver/owner"
+#define RESOLVER_OF_1_0 ROLLCALL_CONFIG_DIR "/cluster/resolver"
 
 static void advise_resolver_command(struct doctor *d)
 {

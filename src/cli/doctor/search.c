@@ -1,8 +1,10 @@
-/* Checks that the host's search domains and per-link domains resolve through rollcalld if they resolve without it. */
+/* Checks that the host's search domains do not let services capture other names, and that the per-link domains of
+ * systemd-resolved resolve through rollcall as they do without it. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/doctor/doctor.h"
 
+#include <ldns/ldns.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,14 +16,7 @@
 #define RESOLVECTL      "SYSTEMD_BUS_TIMEOUT=5 SYSTEMD_COLORS=0 resolvectl 2>/dev/null "
 #define BLANKS          " \t"
 #define LINK_SERVER_MAX 48 /* buffer size for a name server as resolvectl shows it */
-
-/* The result of a query for a domain's SOA record, from worst to best. */
-enum outcome {
-    FAILED,  /* no response, or an error such as SERVFAIL or REFUSED */
-    NO_NAME, /* NXDOMAIN */
-    NO_DATA, /* NOERROR without an SOA record in the answer */
-    HAS_SOA,
-};
+#define ZONE_TEXT_MAX   (MESSAGE_RCODE_MAX + DOCTOR_NAME_MAX)
 
 /* Returns true if `name`, with or without its final dot, is the service domain. */
 static bool is_service_domain(const struct doctor *d, const char *name)
@@ -110,110 +105,6 @@ bool doctor_searches_services(const struct doctor *d)
     return false;
 }
 
-struct probe_response {
-    char reason[DOCTOR_NAME_MAX];
-    bool is_prohibited;
-};
-
-/* Queries a name server, or rollcalld if `address` is NULL, for the domain's SOA record. Returns how well it knows the
- * domain, and describes the response or the failure in `out`. */
-static enum outcome probe(const struct doctor *d, const char *address, const char *port, const char *domain,
-                          struct probe_response *out)
-{
-    const struct dns_query q = {.address = address, .port = port, .name = domain, .type = DNS_SOA};
-    struct dns_response r;
-    struct err e;
-    out->is_prohibited = false;
-    if (doctor_query(d, q, &r, &e) != 0) {
-        strcpy(out->reason, e.text);
-        return FAILED;
-    }
-    char *soa = dns_response_find(&r, DNS_SOA, DNS_IN);
-    enum outcome outcome = FAILED;
-    if (strcmp(r.status, "NXDOMAIN") == 0)
-        outcome = NO_NAME;
-    else if (strcmp(r.status, "NOERROR") == 0)
-        outcome = soa != NULL ? HAS_SOA : NO_DATA;
-    doctor_reason(&r, out->reason);
-    out->is_prohibited = r.ede == EDE_PROHIBITED;
-    free(soa);
-    dns_response_fini(&r);
-    return outcome;
-}
-
-/* Queries rollcalld's upstreams for the domain's SOA record. Returns true, with the address in `server`, at the first
- * whose outcome is better than `ours`, that of rollcalld itself. */
-static bool find_better_upstream(struct doctor *d, const char *domain, enum outcome ours,
-                                 char server[INFO_ITEM_TEXT_MAX])
-{
-    char host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX];
-    struct probe_response response;
-    for (unsigned i = 0; doctor_upstream(d, i, server, host, port); i++) {
-        if (doctor_is_loopback(host) && !d->is_server_local) /* This host cannot reach it. */
-            continue;
-        if (probe(d, host, port, domain, &response) > ours)
-            return true;
-    }
-    return false;
-}
-
-/* Finds a name server with a better outcome than rollcalld's: an upstream, or a server in resolv.conf that rollcalld
- * has yet to replace. Returns true with its address in `server`. */
-static bool find_better(struct doctor *d, const char *domain, enum outcome ours, char server[INFO_ITEM_TEXT_MAX])
-{
-    if (find_better_upstream(d, domain, ours, server))
-        return true;
-    for (size_t i = 0; i < d->resolv.n_servers && i < RESOLV_SERVERS_USED; i++) {
-        strcpy(server, d->resolv.servers[i]);
-        if (doctor_is_loopback(server) || doctor_awaits_bridge(d, server))
-            continue;
-        struct probe_response response;
-        if (probe(d, server, NULL, domain, &response) <= ours)
-            continue;
-        /* A server that resolves the service domain forwards to rollcalld, and cannot be its upstream. */
-        if (!doctor_resolves_domain(d, server, NULL))
-            return true;
-    }
-    return false;
-}
-
-static void advise_forwarding(struct doctor *d, const char *domain, const char *server)
-{
-    doctor_advise_config(d, "reload");
-    buf_printf(&d->advice, "[forward %s]\nupstreams = %s\n", domain, server);
-}
-
-/* Reports whether rollcalld resolves a search domain as well as other name servers do. If another does better, that is
- * an error when rollcalld is the host's first name server, and otherwise a warning. If none resolves it, there is a
- * warning only when rollcalld is the first name server. */
-static void check_domain(struct doctor *d, const char *domain)
-{
-    struct probe_response response;
-    const char *reason = response.reason;
-    char server[INFO_ITEM_TEXT_MAX];
-    enum outcome ours = probe(d, NULL, NULL, domain, &response);
-    bool has_better = false;
-    if (ours != HAS_SOA)
-        has_better = find_better(d, domain, ours, server);
-    if (!has_better && ours != FAILED) {
-        doctor_report(d, DOCTOR_OK, "rollcalld returns %s for the search domain %s", reason, domain);
-        return;
-    }
-    bool is_in_use = doctor_is_rollcalld(d, d->resolv.servers[0]);
-    if (has_better) {
-        if (response.is_prohibited)
-            doctor_advise_allow(d, "forward", "local, ");
-        else
-            advise_forwarding(d, domain, server);
-        doctor_report(d, is_in_use ? DOCTOR_ERROR : DOCTOR_WARNING,
-                      "%s resolves the search domain %s, but rollcalld does not: %s", server, domain,
-                      ours == NO_DATA ? "no SOA record" : reason);
-    } else if (is_in_use) {
-        buf_puts(&d->advice, "# Then: rollcall status forward\n");
-        doctor_report(d, DOCTOR_WARNING, "rollcalld cannot resolve the search domain %s: %s", domain, reason);
-    }
-}
-
 /* Returns true for any domain except the root and those in the service domain. */
 static bool is_external(const struct doctor *d, const char *domain)
 {
@@ -233,32 +124,46 @@ static bool read_link_server(unsigned link, char server[LINK_SERVER_MAX])
     return has_server;
 }
 
-/* Returns true if rollcalld should send the domain to this name server, but does not. For one of its upstreams, that
- * means that the upstream knows the domain better than rollcalld does. Any other server counts as bypassed, unless it
- * resolves the service domain: it then forwards to rollcalld, and cannot be its upstream. */
-static bool is_bypassed(struct doctor *d, const char *host, const char *port, const char *domain)
+/* Queries the domain's SOA record, and summarizes the response as its RCODE and the primary name server of the zone.
+ * `address` is NULL for rollcalld. Returns false if there is no response. */
+static bool identify_zone(const struct doctor *d, const char *address, const char *port, const char *domain,
+                          char out[ZONE_TEXT_MAX])
 {
-    if (!doctor_has_upstream(d, host, port))
-        return !doctor_resolves_domain(d, host, NULL);
-    struct probe_response response;
-    enum outcome theirs = probe(d, host, port, domain, &response);
-    enum outcome ours = probe(d, NULL, NULL, domain, &response);
-    return theirs > ours;
+    const struct dns_query q = {.address = address, .port = port, .name = domain, .type = DNS_SOA};
+    struct dns_response r;
+    if (doctor_query(d, q, &r, NULL) != 0)
+        return false;
+    ldns_rr_list *records = ldns_pkt_rr_list_by_type(r.packet, LDNS_RR_TYPE_SOA, LDNS_SECTION_ANY_NOQUESTION);
+    char *primary = records != NULL ? ldns_rdf2str(ldns_rr_rdf(ldns_rr_list_rr(records, 0), 0)) : NULL;
+    snprintf(out, ZONE_TEXT_MAX, "%s %s", r.status, cstr_or_empty(primary));
+    free(primary);
+    ldns_rr_list_deep_free(records);
+    dns_response_fini(&r);
+    return true;
 }
 
-/* Warns if rollcalld bypasses the name server that systemd-resolved uses for the domain on the numbered link. The
- * responses alone would not show this, because a VPN's domain often has a public version too. */
+/* Warns if rollcall bypasses the name server that systemd-resolved uses for the domain on the numbered link. A VPN's
+ * domain often has a public version too, so the zones are compared. */
 static void check_link_domain(struct doctor *d, unsigned link, const char *domain)
 {
     char server[LINK_SERVER_MAX], host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX];
-    if (!read_link_server(link, server))
+    char theirs[ZONE_TEXT_MAX], ours[ZONE_TEXT_MAX];
+    if (!read_link_server(link, server) || !doctor_split_address(server, host, port))
         return;
-    if (!doctor_split_address(server, host, port))
+    bool has_resolver = doctor_can_access(d, RESOLVER_ADDRESSES, F_OK);
+    if (!identify_zone(d, host, port, domain, theirs))
         return;
-    if (!is_bypassed(d, host, port, domain))
+    if (identify_zone(d, has_resolver ? LOCAL_RESOLVER : NULL, NULL, domain, ours) && strcasecmp(ours, theirs) == 0)
         return;
-    advise_forwarding(d, domain, server);
-    doctor_report(d, DOCTOR_WARNING, "systemd-resolved sends the domain %s to %s, but rollcalld does not", domain,
+    if (doctor_resolves_domain(d, host, NULL)) /* It forwards to rollcalld, and so cannot be its upstream. */
+        return;
+    if (has_resolver && !d->is_server_local) /* The server's host is not on this VPN. */
+        buf_puts(&d->advice, "# File: " ROLLCALL_CONFIG_DIR "/resolver/conf.d/vpn.conf\n"
+                             "# Then: systemctl restart rollcall-resolver\n");
+    else
+        doctor_advise_config(d, "reload");
+    buf_printf(&d->advice, "[forward %s]\nupstreams = %s\n", domain, server);
+    doctor_report(d, DOCTOR_WARNING, "systemd-resolved sends the domain %s to %s, but rollcall does not", domain,
                   server);
 }
 
@@ -319,7 +224,7 @@ static void check_capture(struct doctor *d, const char *domains, const char *fix
 
 void doctor_search(struct doctor *d)
 {
-    char list[DOCTOR_SEARCH_MAX], *rest = NULL;
+    char list[DOCTOR_SEARCH_MAX];
     read_host_list(d, list);
     if (has_search_line(d))
         check_capture(d, list, "Remove it from the search domains. If it is the only one, write `search .`.");
@@ -327,10 +232,5 @@ void doctor_search(struct doctor *d)
         check_capture(d, list, "It comes from the host's name. Add `search .` to resolv.conf, or rename the host.");
     if (environment_list(d) != NULL)
         check_capture(d, environment_list(d), "Remove it from the environment variable LOCALDOMAIN.");
-
-    CSTR_COPY(list, d->resolv.search);
-    for (char *domain = strtok_r(list, BLANKS, &rest); domain != NULL; domain = strtok_r(NULL, BLANKS, &rest))
-        if (is_external(d, domain))
-            check_domain(d, domain);
     check_links(d);
 }

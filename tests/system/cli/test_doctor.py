@@ -3,7 +3,6 @@
 import json
 import pathlib
 import shutil
-import signal
 import socket
 import tempfile
 
@@ -360,27 +359,3 @@ def test_snippets(host):
     for name in ("resolv", "networkmanager"):  # these formats cannot specify a port
         text = snippet("--dns", "10.0.0.53:5300", "--snippet", name)
         assert "nameserver" not in text and "[dns]\nlisten = 10.0.0.53:53\n" in text
-
-
-def test_search_domain_that_only_another_server_resolves(server, tmp_path, root):
-    """The upstream for the domain is wrong. The advice names the one that knows it."""
-    def make_server(**kw):
-        return server(config="[forward corp.example]\nupstreams = 10.77.0.8\n", **kw)
-
-    h = ResolverHost(tmp_path, make_server)
-    try:
-        with h, Upstream(failed("NXDOMAIN"), "10.77.0.8", 53):
-            search = "search lab.example corp.example nobody.example\n"
-            problem = "resolves the search domain corp.example, but rollcalld does not: NXDOMAIN"
-            before = root(f"nameserver {UPSTREAM}\n{search}")
-            assert findings(h, before, "--dns", "127.0.0.1")["search"] == ("warning", f"{UPSTREAM} {problem}")
-            after = root(f"nameserver 127.0.0.1\n{search}")
-            found = [f for f in h.doctor("--root", after)[1] if f["check"] == "search"]
-            assert [f["state"] for f in found] == ["ok", "error", "ok"]
-            assert found[1]["message"] == f"{UPSTREAM}:53 {problem}"
-            h.server.write("rollcalld.conf", found[1]["lines"])
-            h.server.signal(signal.SIGHUP)
-            h.server.wait_log("reloaded")
-            assert findings(h, after) == {}
-    finally:
-        h.close()

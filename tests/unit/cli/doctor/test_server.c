@@ -355,14 +355,6 @@ static void advice_says_how_to_apply_the_configuration(void **state)
     assert_has(&d.advice, "listen = " OURS ":53, [fd00::1]:53\n");
 }
 
-static void upstreams_match_by_address_and_port(void **state)
-{
-    connect_to(LISTENING "upstream_0:address=10.0.0.1:53\r\nupstream_1:address=10.0.0.2:54\r\n");
-    assert_true(doctor_has_upstream(&d, "10.0.0.1", "53"));
-    assert_true(doctor_has_upstream(&d, "10.0.0.2", "54"));
-    assert_false(doctor_has_upstream(&d, "10.0.0.2", "53"));
-}
-
 /* ── checks ── */
 
 static void stalls_are_reported_with_their_cause(void **state)
@@ -437,25 +429,6 @@ static void service_domain_in_the_search_list_is_a_warning(void **state)
     expect(doctor_search, DOCTOR_WARNING, "service.local is a search domain");
 }
 
-static void search_domain_is_compared_with_other_servers(void **state)
-{
-    connect_to(LISTENING "upstream_0:address=10.0.0.1:53\r\nupstream_1:address=10.0.0.2:53\r\n");
-    add_name_server(OURS);
-    add_name_server("10.0.0.3");
-    strcpy(d.resolv.search, " corp.test ");
-    respond((struct response){OURS, "version.bind", "NOERROR", .records = {". CH TXT \"rollcall 9.9\""}});
-    expect(doctor_search, DOCTOR_WARNING, "cannot resolve the search domain corp.test: no response");
-    respond((struct response){"10.0.0.3", "corp.test", .status = "NXDOMAIN"});
-    expect(doctor_search, DOCTOR_ERROR, "[forward corp.test]\\nupstreams = 10.0.0.3");
-    respond((struct response){OURS, "corp.test", .status = "NXDOMAIN"});
-    respond((struct response){"10.0.0.1", "corp.test", .status = "NXDOMAIN"});
-    expect(doctor_search, DOCTOR_OK, "rollcalld returns NXDOMAIN for the search domain corp.test");
-    respond((struct response){"10.0.0.2", "corp.test", "NOERROR", .records = {SOA}});
-    expect(doctor_search, DOCTOR_ERROR, "[forward corp.test]\\nupstreams = 10.0.0.2:53");
-    respond((struct response){OURS, "corp.test", "REFUSED", .ede = EDE_PROHIBITED});
-    expect(doctor_search, DOCTOR_ERROR, "[forward]\\nallow = local, ");
-}
-
 static void host_name_can_capture_lookups(void **state)
 {
     d.requested_name = "web";
@@ -509,14 +482,12 @@ int main(void)
         TEST(advice_for_other_hosts_avoids_loopback),
         TEST(each_node_is_listed_once),
         TEST(advice_says_how_to_apply_the_configuration),
-        TEST(upstreams_match_by_address_and_port),
         TEST(stalls_are_reported_with_their_cause),
         TEST(refusal_to_forward_gets_advice_by_its_cause),
         TEST(every_name_server_must_know_the_domain),
         TEST(advice_fits_the_local_resolver),
         TEST(other_error_is_summarized_by_its_text),
         TEST(service_domain_in_the_search_list_is_a_warning),
-        TEST(search_domain_is_compared_with_other_servers),
         TEST(host_name_can_capture_lookups),
         TEST(environment_replaces_the_search_list),
         TEST(different_ports_get_the_virtual_name_if_there_is_one),
