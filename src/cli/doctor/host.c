@@ -45,7 +45,7 @@ static void check_resolved(struct doctor *d)
 
 void doctor_nsswitch(struct doctor *d)
 {
-    char text[DOCTOR_FILE_MAX], hostname[DOCTOR_NAME_MAX], name[DOCTOR_NAME_MAX + 8];
+    char text[DOCTOR_FILE_MAX], allow[DOCTOR_FILE_MAX], hostname[DOCTOR_NAME_MAX], name[DOCTOR_NAME_MAX + 8];
     struct nss_result path;
     doctor_read(d, "/etc/hostname", text);
     CSTR_COPY_UNTIL(hostname, text, "\n");
@@ -53,6 +53,7 @@ void doctor_nsswitch(struct doctor *d)
     const struct nss_lookup q = {
         .name = d->service[0] != '\0' ? d->service : name,
         .hostname = hostname,
+        .mdns_allow = doctor_read(d, "/etc/mdns.allow", allow) ? allow : NULL,
         .is_resolved_active = doctor_is_listening(d, RESOLVED_SOCKET),
     };
     doctor_read(d, "/etc/nsswitch.conf", text);

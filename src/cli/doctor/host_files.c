@@ -1,8 +1,8 @@
 /* Follows the rules of glibc: a failed lookup continues with the next module unless an action ends it, and a module
  * that does not handle the name is "unavailable".
  *
- * nss-mdns resolves names under .local with multicast DNS. Its `minimal` modules handle only names with two labels and
- * leave web.service.local to DNS. The other variants handle all .local names. */
+ * nss-mdns resolves names under .local with multicast DNS. Since 0.14, it handles only names with two labels and leaves
+ * web.service.local to DNS, unless /etc/mdns.allow lists other domains. Its `minimal` modules ignore that file. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/doctor/host_files.h"
@@ -18,18 +18,27 @@
 enum status { SUCCESS, NOTFOUND, UNAVAIL };
 static const char *const status_names[] = {"SUCCESS", "NOTFOUND", "UNAVAIL"};
 
-/* Returns true if an mDNS module handles the name. */
-static bool is_mdns_name(const char *name, bool is_minimal)
+/* Returns true if a line of mdns.allow is "*" or a domain above the name, with or without a leading dot. */
+static bool is_allowed(const char *name, const char *line)
 {
-    static const char suffix[] = ".local";
-    size_t len = strlen(name);
-    if (len <= strlen(suffix))
-        return false;
-    const char *ending = name + len - strlen(suffix);
-    if (strcasecmp(ending, suffix) != 0)
-        return false;
-    bool has_two_labels = strchr(name, '.') == ending;
-    return !is_minimal || has_two_labels;
+    while (*line != '\0') {
+        size_t dots = strspn(line, ".");
+        size_t len = strcspn(line + dots, "#\n" SPACES);
+        for (const char *dot = strchr(name, '.'); dot != NULL; dot = strchr(dot + 1, '.'))
+            if (line[0] == '*' || (strlen(dot + 1) == len && strncasecmp(dot + 1, line + dots, len) == 0))
+                return true;
+        line += strcspn(line, "\n");
+        line += strspn(line, "\n");
+    }
+    return false;
+}
+
+/* Returns true if the mDNS module handles the name. */
+static bool is_mdns_name(const char *module, const struct nss_lookup *q)
+{
+    if (q->mdns_allow != NULL && strstr(module, "_minimal") == NULL)
+        return is_allowed(q->name, q->mdns_allow);
+    return strcasecmp(q->name + strcspn(q->name, "."), ".local") == 0;
 }
 
 static bool is_mdns_module(const char *module)
@@ -46,11 +55,8 @@ static enum status module_status(const char *module, const struct nss_lookup *q)
         return q->is_resolved_active ? SUCCESS : UNAVAIL;
     if (strcmp(module, "myhostname") == 0 && strcasecmp(q->hostname, q->name) == 0)
         return SUCCESS;
-    if (is_mdns_module(module)) {
-        bool is_minimal = strstr(module, "_minimal") != NULL;
-        if (!is_mdns_name(q->name, is_minimal))
-            return UNAVAIL;
-    }
+    if (is_mdns_module(module) && !is_mdns_name(module, q))
+        return UNAVAIL;
     return NOTFOUND;
 }
 

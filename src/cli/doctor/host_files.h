@@ -20,6 +20,7 @@ struct nss_result {
 struct nss_lookup {
     const char *name;        /* the name to resolve, such as "web.service.local" */
     const char *hostname;    /* this machine's host name */
+    const char *mdns_allow;  /* the contents of /etc/mdns.allow, or NULL if there is no such file */
     bool is_resolved_active; /* systemd-resolved is running */
 };
 

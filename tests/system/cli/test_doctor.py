@@ -84,7 +84,7 @@ def test_resolv_conf(host, root, resolv, state, what):
      "the `mdns4` module tries multicast DNS first for .local names, which delays lookups"),
 ])
 def test_nsswitch_conf(host, root, line, state, what):
-    assert findings(host, root(nsswitch=f"hosts: {line}\n")) == {"nsswitch": (state, what)}
+    assert findings(host, root(nsswitch=f"hosts: {line}\n", mdns_allow=".local\n")) == {"nsswitch": (state, what)}
 
 
 def test_systemd_resolved_bypasses_resolv_conf(host, root):

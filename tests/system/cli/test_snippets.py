@@ -22,7 +22,7 @@ from cluster import Cluster
 from lone_host import ETC
 from resolver_host import EXTERNAL, MAIN, SERVICE_ADDRESS, UPSTREAM, ResolverHost
 from source_tree import source_path
-from tools import Tool
+from tools import Tool, built_in_path
 from upstream import ADDRESS, Upstream, drop, failed, found
 from waiting import TIMEOUT_S, sometimes, wait_until
 
@@ -183,7 +183,15 @@ def test_validating_client_gets_the_signed_denial_of_an_ancestor(host):
             assert "status: NOERROR" in host.output("dig", *options, "internal.")
 
 
-def test_nsswitch_snippet_keeps_multicast_dns(host, monkeypatch):
+def add_file(host, path, text):
+    """Gives the host's programs a file that this machine need not have, through an overlay on its directory."""
+    below = next(parent for parent in pathlib.Path(path).parents if parent.is_dir())
+    host.write(f"overlay/{os.path.relpath(path, below)}", text)
+    overlay = f"mount -t overlay -o lowerdir={host.directory}/overlay:{below} overlay {below}"
+    host.wrapper[-2] = f"{overlay} && {host.wrapper[-2]}"
+
+
+def start_multicast_dns(host, monkeypatch):
     root = os.environ.get("ROLLCALL_TEST_TOOLS", "")
     modules = [path for lib in ("lib", "usr/lib") for path in glob.glob(f"{root}/{lib}/*/libnss_mdns4_minimal.so.2")]
     if not modules:
@@ -193,8 +201,24 @@ def test_nsswitch_snippet_keeps_multicast_dns(host, monkeypatch):
         host.write(name, ETC[name] + line)
     host.start_logged("avahi-daemon", "-f", config, "--no-drop-root", "--no-chroot", "--no-rlimits")
     wait_until(lambda: "Server startup complete" in host.log(), what="Avahi has started")
-    install(host, "resolv", snippet(host, "resolv"))
     monkeypatch.setenv("LD_LIBRARY_PATH", os.path.dirname(modules[0]))
+
+
+@pytest.mark.parametrize("allow, is_blocked", [(None, False), ("# .local\n.lab.local\n", False),
+                                               (".local.\n.local\n", True)])
+def test_doctor_knows_when_mdns4_blocks_services(host, monkeypatch, allow, is_blocked):
+    start_multicast_dns(host, monkeypatch)
+    host.write("nsswitch.conf", "passwd: files\nhosts: files mdns4 [NOTFOUND=return] dns\n")
+    if allow is not None:
+        add_file(host, "/etc/mdns.allow", allow)
+    assert host.resolve("web.service.local") == ([] if is_blocked else [SERVICE_ADDRESS])
+    states = [f["state"] for f in host.doctor("--timeout", "1s")[1] if f["check"] == "nsswitch"]
+    assert states == ["error" if is_blocked else "ok"]
+
+
+def test_nsswitch_snippet_keeps_multicast_dns(host, monkeypatch):
+    install(host, "resolv", snippet(host, "resolv"))
+    start_multicast_dns(host, monkeypatch)
     assert host.resolve("printer.local") == [UPSTREAM]
     assert host.resolve("web.service.local") == [SERVICE_ADDRESS]
     assert_other_names_resolve(host)
@@ -202,10 +226,11 @@ def test_nsswitch_snippet_keeps_multicast_dns(host, monkeypatch):
     assert host.resolve("nas.local") == [ADDRESS]  # [NOTFOUND=return] would end this lookup before DNS.
 
 
-def test_doctor_finds_the_domain_of_a_vpn(host, server, monkeypatch):
-    def findings():
-        return [f for f in host.doctor()[1] if "systemd-resolved sends" in str(f)]
+def bypassed_domains(host, *options):
+    return [f for f in host.doctor(*options)[1] if "systemd-resolved sends" in str(f)]
 
+
+def connect_vpn(host, monkeypatch):
     monkeypatch.setenv("PATH", os.path.dirname(Tool("resolvectl").program), prepend=os.pathsep)
     host.run("ip", "address", "add", "10.79.0.1/24", "dev", "peer")
     host.write("run/systemd/resolved.conf.d/zz.conf", "[Resolve]\nDNSSEC=no\n")
@@ -213,18 +238,41 @@ def test_doctor_finds_the_domain_of_a_vpn(host, server, monkeypatch):
     host.start_resolved(has_dhcp=True)
     for setting in (["dns", "peer", "10.79.0.1"], ["domain", "peer", "~vpn.example.org"]):
         wait_until(lambda: host.output("resolvectl", *setting) == "", what="resolvectl succeeds")
+
+
+def test_doctor_names_the_local_resolver_for_the_domain_of_a_vpn(host, server, monkeypatch):
+    connect_vpn(host, monkeypatch)
+    marker = built_in_path(os.environ["ROLLCALL"], "/resolver/name-servers")
+    add_file(host, marker, "127.0.0.80\n")
+    host.write("resolver/name-servers", "127.0.0.80\n")  # This one shows if the machine has that directory.
+    with host, Upstream(found, "10.79.0.1", 53):
+        remote = server(dns="10.77.0.5:53", registry="10.77.0.5:0", options={"registry.insecure": "yes"})
+        to_remote = ("-s", f"10.77.0.5:{remote.registry_port}")
+        resolver = server(dns="127.0.0.80:53", options={"forward.upstreams": UPSTREAM})
+        host.write("resolv.conf", "nameserver 127.0.0.80\n")
+        (finding,) = bypassed_domains(host, *to_remote)
+        assert finding["file"] == marker.replace("name-servers", "conf.d/vpn.conf")
+        assert finding["command"] == "systemctl restart rollcall-resolver"
+        resolver.stop()
+        server(dns="127.0.0.80:53", config=finding["lines"], options={"forward.upstreams": UPSTREAM})
+        assert host.resolve("wiki.vpn.example.org") == [ADDRESS]
+        assert not bypassed_domains(host, *to_remote)
+
+
+def test_doctor_finds_the_domain_of_a_vpn(host, server, monkeypatch):
+    connect_vpn(host, monkeypatch)
     with host, Upstream(found, "10.79.0.1", 53):
         assert host.resolve("wiki.vpn.example.org") == [ADDRESS]
         for address in ("127.0.0.53", "127.0.0.1"):
             host.write("resolv.conf", f"nameserver {address}\n")
-            (finding,) = findings()
+            (finding,) = bypassed_domains(host)
         assert host.resolve("wiki.vpn.example.org") == []
         host.output("dig", "@127.0.0.53", "ns.example.org")  # A query makes it read resolv.conf.
         assert "Global: 127.0.0.1" in host.output("resolvectl", "dns")  # Forwarding to the stub would be a loop.
         host.server.stop()
         host.server = server(dns="127.0.0.1:53", config=finding["lines"], options={"forward.upstreams": UPSTREAM})
         assert host.resolve("wiki.vpn.example.org") == [ADDRESS]
-        assert not findings()
+        assert not bypassed_domains(host)
 
 
 def test_reverse_zone_through_unbound_keeps_other_names(host):

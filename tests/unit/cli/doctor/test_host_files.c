@@ -9,7 +9,7 @@
 
 #include "cli/doctor/host_files.h"
 
-static const struct nss_lookup web = {.name = "web.service.local", .hostname = "host"};
+static const struct nss_lookup web = {.name = "web.service.local", .hostname = "host", .mdns_allow = ".local\n"};
 
 static struct nss_result find(const char *text, const struct nss_lookup *q)
 {
