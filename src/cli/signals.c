@@ -33,22 +33,13 @@ const sigset_t *signals_saved_mask(void)
     return &saved_mask;
 }
 
-/* Returns a signal, or -1 with errno set to EAGAIN at the deadline or to EINTR. */
-static int wait_once(const sigset_t *set, uint64_t deadline_ms)
-{
-    if (deadline_ms == UINT64_MAX)
-        return sigwaitinfo(set, NULL);
-    uint64_t now_ms = clock_mono_ms();
-    uint64_t left_ms = deadline_ms > now_ms ? deadline_ms - now_ms : 0;
-    const struct timespec timeout = {.tv_sec = (time_t)(left_ms / 1000), .tv_nsec = (long)(left_ms % 1000) * 1000000};
-    return sigtimedwait(set, NULL, &timeout);
-}
-
 int signals_wait(uint64_t deadline_ms)
 {
     sigset_t set = handled_signals();
     for (;;) {
-        int signo = wait_once(&set, deadline_ms);
+        int left_ms = clock_left_ms(deadline_ms);
+        const struct timespec timeout = {.tv_sec = left_ms / 1000, .tv_nsec = left_ms % 1000 * 1000000};
+        int signo = sigtimedwait(&set, NULL, &timeout);
         if (signo > 0)
             return signo;
         if (errno == EAGAIN && clock_mono_ms() >= deadline_ms)

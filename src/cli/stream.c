@@ -5,7 +5,6 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <time.h>
 
 #include "base/io/backoff.h"
 
@@ -68,12 +67,6 @@ static int follow(struct stream *s, struct err *e)
     return CLI_UNREACHABLE;
 }
 
-static void sleep_ms(uint32_t ms)
-{
-    const struct timespec duration = {.tv_sec = ms / 1000, .tv_nsec = (long)(ms % 1000) * 1000000};
-    (void)nanosleep(&duration, NULL);
-}
-
 int stream_run(struct stream *s)
 {
     struct backoff backoff = backoff_new();
@@ -96,6 +89,6 @@ int stream_run(struct stream *s)
         if (is_new_failure)
             cli_fail(status, "%s; reconnecting", e.text);
         previous = e;
-        sleep_ms(backoff_next_ms(&backoff));
+        backoff_sleep(&backoff);
     }
 }

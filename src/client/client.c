@@ -56,16 +56,6 @@ static void shorten_time_limit(struct client_wait *w)
     w->deadline_ms = MIN(w->deadline_ms, soon);
 }
 
-/* Returns the timeout for poll: the time until the deadline, or -1 for none. */
-static int poll_timeout_ms(uint64_t deadline_ms)
-{
-    uint64_t now_ms = clock_mono_ms();
-    if (deadline_ms <= now_ms)
-        return 0;
-    uint64_t left_ms = deadline_ms - now_ms;
-    return left_ms > INT32_MAX ? -1 : (int)left_ms;
-}
-
 /* Waits until one of the `n` descriptors is ready. `fds` has room for two more: the task's, and the interrupt, which
  * shortens the deadline in `w`. Returns 0, or ERR_IO at the deadline or if poll fails. */
 static int wait_for(struct client_wait *w, struct pollfd *fds, size_t n, struct err *e)
@@ -74,7 +64,7 @@ static int wait_for(struct client_wait *w, struct pollfd *fds, size_t n, struct 
         uint64_t task_ms = w->task != NULL ? w->task->run(w->task->arg) : UINT64_MAX;
         fds[n] = (struct pollfd){.fd = w->interrupt_fd, .events = POLLIN};
         fds[n + 1] = (struct pollfd){.fd = w->task != NULL ? w->task->fd : -1, .events = POLLIN};
-        int n_ready = poll(fds, n + 2, poll_timeout_ms(MIN(w->deadline_ms, task_ms)));
+        int n_ready = poll(fds, n + 2, clock_left_ms(MIN(w->deadline_ms, task_ms)));
         if (n_ready < 0 && errno != EINTR)
             return err_set(e, ERR_IO, "%s", strerror(errno));
         if (n_ready > (fds[n].revents != 0) + (fds[n + 1].revents != 0))

@@ -217,7 +217,7 @@ static void wait_for_work(struct uplink *u)
     bool is_flushed = log_flush();
     if (!is_flushed)
         due_ms = clock_earlier(due_ms, now_ms + LOG_RETRY_MS);
-    (void)poll(fds, 2, due_ms > now_ms ? (int)(due_ms - now_ms) : 0);
+    (void)poll(fds, 2, clock_left_ms(due_ms));
     if (fds[1].revents != 0) /* The server sends nothing unasked, except before it closes. */
         reconnect_at(u, clock_mono_ms() + BACKOFF_MIN_MS / 2);
 }

@@ -1,6 +1,6 @@
 /* rollcall drain: removes an instance from DNS responses. With --wait, waits until cached responses have expired. */
+#include <poll.h>
 #include <stdio.h>
-#include <time.h>
 
 #include "base/io/clock.h"
 #include "base/minmax.h"
@@ -26,15 +26,6 @@ struct drain_request {
     const char *reason;
     bool is_off, should_wait, is_self;
 };
-
-static void sleep_until(uint64_t deadline_ms)
-{
-    for (uint64_t now_ms = clock_mono_ms(); now_ms < deadline_ms; now_ms = clock_mono_ms()) {
-        uint64_t left_ms = deadline_ms - now_ms;
-        struct timespec t = {.tv_sec = (time_t)(left_ms / 1000), .tv_nsec = (long)(left_ms % 1000) * 1000000};
-        (void)nanosleep(&t, NULL);
-    }
-}
 
 /* Fills in `request`, and checks the operands and the combination of options. Returns CLI_OK, or CLI_USAGE after
  * printing an error. */
@@ -159,7 +150,8 @@ int cli_cmd_drain(struct cli *cli, struct args *a)
     reply_fini(&r);
     if (!request.should_wait)
         return CLI_OK;
-    sleep_until(safe_ms);
+    while (clock_mono_ms() < safe_ms)
+        (void)poll(NULL, 0, clock_left_ms(safe_ms));
     if (!cli->is_json)
         printf("safe to stop\n");
     return CLI_OK;

@@ -3,12 +3,13 @@
 #include "cli/doctor/dns_query.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <ldns/ldns.h>
 #include <netdb.h>
-#include <poll.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/time.h>
 #include <unistd.h>
 
 #include "base/io/clock.h"
@@ -25,7 +26,7 @@
 #define TYPE_CLASS_LEN    4U /* the rest of a question after its name */
 
 struct packet {
-    uint8_t bytes[FRAME_LEN + DNS_UDP_MAX];
+    uint8_t *bytes;
     size_t len;
 };
 
@@ -40,21 +41,8 @@ static void pad_query(ldns_pkt *query, const struct dns_name *name, size_t size)
     ldns_pkt_set_edns_data(query, xcheck(ldns_rdf_new_frm_data(LDNS_RDF_TYPE_UNKNOWN, size - len, option)));
 }
 
-/* Writes the query with the length prefix of TCP. */
-static void encode_query(const ldns_pkt *query, struct packet *out)
-{
-    uint8_t *wire = NULL;
-    size_t len = 0;
-    if (ldns_pkt2wire(&wire, query, &len) != LDNS_STATUS_OK)
-        exit_out_of_memory();
-    wire_put16(out->bytes, (uint16_t)len);
-    memcpy(out->bytes + FRAME_LEN, wire, len);
-    out->len = FRAME_LEN + len;
-    free(wire);
-}
-
-/* Encodes a recursive EDNS query with a random ID, after the length prefix of TCP. Returns 0, or an error for an
- * invalid name. */
+/* Encodes a recursive EDNS query with a random ID, which the caller frees. Returns 0, or an error for an invalid
+ * name. */
 static int build_query(const struct dns_query *q, struct packet *out, struct err *e)
 {
     struct dns_name name;
@@ -66,23 +54,10 @@ static int build_query(const struct dns_query *q, struct packet *out, struct err
     ldns_pkt_set_random_id(query); /* Unbound derives the order of records from the ID */
     ldns_pkt_set_edns_udp_size(query, DNS_UDP_MAX);
     pad_query(query, &name, q->size);
-    encode_query(query, out);
+    if (ldns_pkt2wire(&out->bytes, query, &out->len) != LDNS_STATUS_OK)
+        exit_out_of_memory();
     ldns_pkt_free(query);
     return 0;
-}
-
-/* Returns a UDP socket that is connected to `to`, or ERR_IO. */
-static int connect_udp(const struct addrinfo *to, struct err *e)
-{
-    int fd = socket(to->ai_family, SOCK_DGRAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (fd < 0)
-        return err_set(e, ERR_IO, "%s", strerror(errno));
-    if (connect(fd, to->ai_addr, to->ai_addrlen) != 0) {
-        int rc = err_set(e, ERR_IO, "%s", strerror(errno));
-        close(fd);
-        return rc;
-    }
-    return fd;
 }
 
 /* Returns a socket that is connected to the name server, or a negative error code. */
@@ -93,45 +68,31 @@ static int open_udp(const struct dns_query *q, struct err *e)
     int failure = getaddrinfo(q->address, q->port, &hints, &to);
     if (failure != 0)
         return err_set(e, ERR_BADARG, "%s", gai_strerror(failure));
-    int fd = connect_udp(to, e);
+    int fd = socket(to->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    int rc = fd;
+    if (fd < 0 || connect(fd, to->ai_addr, to->ai_addrlen) != 0) {
+        rc = err_set(e, ERR_IO, "%s", strerror(errno));
+        close(fd);
+    }
     freeaddrinfo(to);
-    return fd;
+    return rc;
 }
 
-/* Returns 0 when `fd` is readable, ERR_MORE on timeout, or ERR_IO. */
-static int wait_until_readable(int fd, uint64_t until_ms, struct err *e)
+/* Receives one datagram, or `len` bytes of a stream, from a blocking socket. Returns the length, which is less if the
+ * stream ends or stalls, ERR_MORE if nothing has arrived at `until_ms`, or ERR_IO. */
+static int receive(int fd, uint8_t *to, size_t len, uint64_t until_ms, struct err *e)
 {
-    struct pollfd p = {.fd = fd, .events = POLLIN};
-    for (;;) {
-        uint64_t now_ms = clock_mono_ms();
-        int timeout_ms = 0;
-        if (now_ms < until_ms)
-            timeout_ms = (int)(until_ms - now_ms);
-        int n = poll(&p, 1, timeout_ms);
-        if (n > 0)
-            return 0;
-        if (n == 0)
-            return err_set(e, ERR_MORE, "no response");
-        if (errno != EINTR)
-            return err_set(e, ERR_IO, "%s", strerror(errno));
-    }
-}
-
-/* Receives up to `cap` bytes, or one datagram over UDP. Returns the length or a negative error code. */
-static int receive(int fd, uint8_t *to, size_t cap, uint64_t until_ms, struct err *e)
-{
-    for (;;) {
-        int rc = wait_until_readable(fd, until_ms, e);
-        if (rc != 0)
-            return rc;
-        ssize_t n = recv(fd, to, cap, 0);
-        if (n > 0)
-            return (int)n;
-        if (n == 0)
-            return err_set(e, ERR_IO, "the connection was closed");
-        if (errno != EAGAIN && errno != EINTR)
-            return err_set(e, ERR_IO, "%s", strerror(errno));
-    }
+    int left_ms = clock_left_ms(until_ms) + 1; /* 0 would mean no limit. */
+    const struct timeval limit = {.tv_sec = left_ms / 1000, .tv_usec = left_ms % 1000 * 1000};
+    (void)setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof(limit));
+    ssize_t n = recv(fd, to, len, MSG_WAITALL);
+    if (n > 0)
+        return (int)n;
+    if (n == 0)
+        return err_set(e, ERR_IO, "the connection was closed");
+    if (errno == EAGAIN || errno == EINTR)
+        return err_set(e, ERR_MORE, "no response");
+    return err_set(e, ERR_IO, "%s", strerror(errno));
 }
 
 static bool is_response(const uint8_t *packet, int len, uint16_t id)
@@ -144,35 +105,21 @@ static bool is_response(const uint8_t *packet, int len, uint16_t id)
 static int exchange_udp(int fd, const struct packet *query, uint64_t end_ms, uint8_t response[DNS_TCP_MAX],
                         struct err *e)
 {
-    const uint8_t *message = query->bytes + FRAME_LEN;
     uint64_t resend_ms = 0;
     for (;;) {
         uint64_t now_ms = clock_mono_ms();
         if (now_ms >= resend_ms) {
             resend_ms = now_ms + RETRANSMIT_MS;
-            if (send(fd, message, query->len - FRAME_LEN, 0) < 0)
+            if (send(fd, query->bytes, query->len, 0) < 0)
                 return err_set(e, ERR_IO, "%s", strerror(errno));
         }
         int n = receive(fd, response, DNS_TCP_MAX, MIN(resend_ms, end_ms), e);
         bool should_resend = n == ERR_MORE && clock_mono_ms() < end_ms;
         if (should_resend)
             continue;
-        if (n < 0 || is_response(response, n, wire_get16(message)))
+        if (n < 0 || is_response(response, n, wire_get16(query->bytes)))
             return n;
     }
-}
-
-/* Receives exactly `len` bytes of a stream. Returns 0 or a negative error code. */
-static int receive_all(int fd, uint8_t *to, size_t len, uint64_t end_ms, struct err *e)
-{
-    size_t received = 0;
-    while (received < len) {
-        int n = receive(fd, to + received, len - received, end_ms, e);
-        if (n < 0)
-            return n;
-        received += (size_t)n;
-    }
-    return 0;
 }
 
 /* Sends the query and receives one length-prefixed response by `end_ms`. Returns its length or a negative error
@@ -180,17 +127,16 @@ static int receive_all(int fd, uint8_t *to, size_t len, uint64_t end_ms, struct 
 static int exchange_tcp(int fd, const struct packet *query, uint64_t end_ms, uint8_t response[DNS_TCP_MAX],
                         struct err *e)
 {
-    if (send(fd, query->bytes, query->len, MSG_NOSIGNAL) != (ssize_t)query->len)
-        return err_set(e, ERR_IO, "%s", strerror(errno));
     uint8_t prefix[FRAME_LEN];
-    int rc = receive_all(fd, prefix, sizeof(prefix), end_ms, e);
-    if (rc != 0)
-        return rc;
-    uint16_t len = wire_get16(prefix);
-    rc = receive_all(fd, response, len, end_ms, e);
-    if (rc != 0)
-        return rc;
-    return len;
+    wire_put16(prefix, (uint16_t)query->len);
+    (void)fcntl(fd, F_SETFL, 0); /* Makes the socket block. */
+    if (send(fd, prefix, sizeof(prefix), MSG_MORE | MSG_NOSIGNAL) < 0 ||
+        send(fd, query->bytes, query->len, MSG_NOSIGNAL) < 0)
+        return err_set(e, ERR_IO, "%s", strerror(errno));
+    int n = receive(fd, prefix, sizeof(prefix), end_ms, e);
+    if (n < 0)
+        return n;
+    return receive(fd, response, wire_get16(prefix), end_ms, e); /* A part of a message fails to parse. */
 }
 
 /* Connects, sends the query and receives the response. Returns its length or a negative error code. */
@@ -222,6 +168,7 @@ int dns_query(const struct dns_query *q, struct dns_response *out, struct err *e
     if (rc != 0)
         return rc;
     int n = exchange(q, &query, response, &cause);
+    free(query.bytes);
     if (n < 0)
         return err_set(e, n, "%s", cause.text);
     out->len = (size_t)n;

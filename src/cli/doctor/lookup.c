@@ -59,11 +59,7 @@ static void read_lines(int fd, uint64_t end_ms, struct buf *out)
 {
     struct pollfd p = {.fd = fd, .events = POLLIN};
     for (;;) {
-        uint64_t now_ms = clock_mono_ms();
-        int timeout_ms = 0;
-        if (now_ms < end_ms)
-            timeout_ms = (int)(end_ms - now_ms);
-        int n_ready = poll(&p, 1, timeout_ms);
+        int n_ready = poll(&p, 1, clock_left_ms(end_ms));
         if (n_ready == 0) {
             buf_puts(out, "!timed out\n");
             return;

@@ -17,7 +17,6 @@
 #include "base/clock.h"
 #include "base/io/backoff.h"
 #include "base/io/clock.h"
-#include "base/minmax.h"
 #include "client/server_info.h"
 #include "cli/export/catalog.h"
 #include "cli/export/export.h"
@@ -146,14 +145,10 @@ static bool wait_for(struct export_watcher *watcher, int fd, uint64_t until_ms)
         uint64_t wake_ms = until_ms;
         if (watcher->x->is_loaded)
             wake_ms = clock_earlier(wake_ms, loader_tick(&watcher->loader));
-        uint64_t now_ms = clock_mono_ms();
-        int timeout_ms = 0;
-        if (wake_ms > now_ms)
-            timeout_ms = (int)MIN(wake_ms - now_ms, INT32_MAX);
         struct pollfd fds[] = {{.fd = fd, .events = POLLIN},
                                {.fd = watcher->signal_fd, .events = POLLIN},
                                {.fd = watcher->upkeep.fd, .events = POLLIN}};
-        (void)poll(fds, 3, timeout_ms); /* After an error, no descriptor is ready. */
+        (void)poll(fds, 3, clock_left_ms(wake_ms)); /* After an error, no descriptor is ready. */
         if (fds[1].revents != 0)
             handle_signal(watcher);
         else if (fds[0].revents != 0)
