@@ -34,7 +34,7 @@ static int load_tokens(struct config *c, struct access_tokens **out, struct err 
     char *text = NULL, *password = NULL;
     int rc = password_load(c->registry.password_file, "password_file", &password, e);
     if (rc == 0 && from.path != NULL)
-        rc = secret_load(from.path, "tokens", TOKEN_FILE_MAX, true, &text, &from.len, e);
+        rc = secret_load(from.path, "tokens", TOKEN_FILE_MAX, &text, &from.len, e);
     c->access.tokens_hash = digest_of_lines(text);
     if (password != NULL) /* It may start with a #. */
         c->access.password_hash = hash_text(password, 0);

@@ -4,6 +4,11 @@
 
 #include <endian.h>
 #include <errno.h>
+#include <netinet/in.h> /* With musl, it must precede the kernel's headers. */
+#include <linux/netfilter.h>
+#include <linux/netfilter/nf_tables.h>
+#include <linux/netfilter/nfnetlink.h>
+#include <linux/rtnetlink.h>
 #include <signal.h>
 #include <string.h>
 #include <sys/mman.h>
@@ -87,20 +92,11 @@ int netfilter_load(const struct buf *rules, struct err *e)
 
 /* ── netlink ── */
 
-/* From the kernel's headers, which a build with musl may lack. */
-enum { NETLINK_NETFILTER = 12, REQUEST = 1, NEW_TABLE = 10 << 8, GET_TABLE, FAMILY_INET = 1, NAME = 1, HANDLE = 4 };
-enum { NFTABLES_GROUP = 1 << 6, NETLINK_ROUTE = 0, IPV4_ROUTE_GROUP = 1 << 6, IPV6_ROUTE_GROUP = 1 << 10 };
+#define NFTABLES_MESSAGE(type) (NFNL_SUBSYS_NFTABLES << 8 | (type))
 
-struct table_attribute {
-    uint16_t len, type;
-};
-
-struct table_message { /* struct nlmsghdr, struct nfgenmsg and the attributes */
-    uint32_t len;
-    uint16_t type, flags;
-    uint32_t sequence, sender;
-    uint8_t family, version;
-    uint16_t generation;
+struct table_message {
+    struct nlmsghdr header;
+    struct nfgenmsg body;
     uint8_t attributes[512];
 };
 
@@ -108,24 +104,27 @@ struct table_message { /* struct nlmsghdr, struct nfgenmsg and the attributes */
 uint64_t netfilter_table_handle(void)
 {
     const size_t header_len = offsetof(struct table_message, attributes);
-    struct table_attribute a = {sizeof(a) + sizeof(NFTABLES_TABLE), NAME};
-    struct table_message m = {.len = header_len + a.len, .type = GET_TABLE, .flags = REQUEST, .family = FAMILY_INET};
+    struct nlattr a = {sizeof(a) + sizeof(NFTABLES_TABLE), NFTA_TABLE_NAME};
+    struct table_message m = {.header = {.nlmsg_len = header_len + a.nla_len,
+                                         .nlmsg_type = NFTABLES_MESSAGE(NFT_MSG_GETTABLE),
+                                         .nlmsg_flags = NLM_F_REQUEST},
+                              .body.nfgen_family = NFPROTO_INET};
     memcpy(m.attributes, &a, sizeof(a));
     memcpy(m.attributes + sizeof(a), NFTABLES_TABLE, sizeof(NFTABLES_TABLE));
     int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, NETLINK_NETFILTER);
     ssize_t len = -1;
-    if (send(fd, &m, m.len, 0) > 0)
+    if (send(fd, &m, m.header.nlmsg_len, 0) > 0)
         len = recv(fd, &m, sizeof(m), MSG_DONTWAIT);
     close(fd);
     uint64_t handle;
-    if (len < 0 || m.type != NEW_TABLE)
+    if (len < 0 || m.header.nlmsg_type != NFTABLES_MESSAGE(NFT_MSG_NEWTABLE))
         return 0;
-    for (size_t at = 0; header_len + at + sizeof(a) + sizeof(handle) <= (size_t)len; at += (a.len + 3U) & ~3U) {
+    for (size_t at = 0; header_len + at + sizeof(a) + sizeof(handle) <= (size_t)len; at += NLMSG_ALIGN(a.nla_len)) {
         memcpy(&a, m.attributes + at, sizeof(a));
         memcpy(&handle, m.attributes + at + sizeof(a), sizeof(handle));
-        if (a.type == HANDLE)
+        if (a.nla_type == NFTA_TABLE_HANDLE)
             return be64toh(handle);
-        if (a.len == 0)
+        if (a.nla_len == 0)
             break;
     }
     return 0;
@@ -133,10 +132,7 @@ uint64_t netfilter_table_handle(void)
 
 static int subscribe(int protocol, uint32_t groups)
 {
-    const struct { /* struct sockaddr_nl */
-        uint16_t family, padding;
-        uint32_t port, groups;
-    } address = {.family = AF_NETLINK, .groups = groups};
+    const struct sockaddr_nl address = {.nl_family = AF_NETLINK, .nl_groups = groups};
     int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_NONBLOCK | SOCK_CLOEXEC, protocol);
     if (fd < 0 || bind(fd, (const void *)&address, sizeof(address)) == 0)
         return fd;
@@ -146,12 +142,12 @@ static int subscribe(int protocol, uint32_t groups)
 
 int netfilter_subscribe(void)
 {
-    return subscribe(NETLINK_NETFILTER, NFTABLES_GROUP);
+    return subscribe(NETLINK_NETFILTER, 1 << (NFNLGRP_NFTABLES - 1));
 }
 
 int netfilter_subscribe_routes(void)
 {
-    return subscribe(NETLINK_ROUTE, IPV4_ROUTE_GROUP | IPV6_ROUTE_GROUP);
+    return subscribe(NETLINK_ROUTE, RTMGRP_IPV4_ROUTE | RTMGRP_IPV6_ROUTE);
 }
 
 bool netfilter_has_changed(int fd)

@@ -1,27 +1,21 @@
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/virtual/reach.h"
+#include "platform/net/socket_address.h"
 
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <poll.h>
-#include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
 #define REFUSAL_MS   200
 #define DISCARD_PORT 9
 
-union reach_address {
-    struct sockaddr any;
-    struct sockaddr_in v4;
-    struct sockaddr_in6 v6;
-};
-
-static int open_socket(const struct ip_endpoint *at, int type)
+static int open_socket(const struct ip_endpoint *at)
 {
-    return socket(at->is_v6 ? AF_INET6 : AF_INET, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    return socket(at->is_v6 ? AF_INET6 : AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
 }
 
 static void set_option(int fd, int level, int name, int value)
@@ -32,13 +26,7 @@ static void set_option(int fd, int level, int name, int value)
 /* Returns the socket, or closes it and returns -1. */
 static int start_connect(int fd, const struct ip_endpoint *at)
 {
-    union reach_address to = {.v6 = {.sin6_family = AF_INET6, .sin6_port = htons(at->port)}};
-    if (at->is_v6) {
-        memcpy(&to.v6.sin6_addr, at->address, sizeof(to.v6.sin6_addr));
-    } else {
-        to.v4 = (struct sockaddr_in){.sin_family = AF_INET, .sin_port = htons(at->port)};
-        memcpy(&to.v4.sin_addr, at->address, sizeof(to.v4.sin_addr));
-    }
+    const union socket_address to = socket_address_of(at->is_v6, at->address, at->port);
     if (connect(fd, &to.any, sizeof(to)) == 0 || errno == EINPROGRESS)
         return fd;
     close(fd);
@@ -50,7 +38,7 @@ static int start_connect(int fd, const struct ip_endpoint *at)
 static int start_ack(const struct ip_endpoint *at)
 {
     const struct linger no_linger = {.l_onoff = 1}; /* Closing would otherwise repeat a FIN for minutes. */
-    int fd = open_socket(at, SOCK_STREAM);
+    int fd = open_socket(at);
     (void)setsockopt(fd, SOL_SOCKET, SO_LINGER, &no_linger, sizeof(no_linger));
     set_option(fd, IPPROTO_TCP, TCP_REPAIR, 1);
     fd = start_connect(fd, at);
@@ -62,7 +50,7 @@ int reach_probe_start(const struct ip_endpoint *at, enum reach_probe kind)
 {
     if (kind == REACH_ACK)
         return start_ack(at);
-    return start_connect(open_socket(at, SOCK_STREAM), at);
+    return start_connect(open_socket(at), at);
 }
 
 /* Waits for one of the poll `events`. Returns the socket's error or 0, or ETIMEDOUT if nothing has happened. */
@@ -87,14 +75,7 @@ bool reach_probe_is_answered(int fd)
 
 void reach_source(const struct ip_endpoint *at, struct ip_endpoint *out)
 {
-    union reach_address from;
-    socklen_t len = sizeof(from);
-    int fd = start_connect(open_socket(at, SOCK_DGRAM), at); /* This only looks up the route. */
-    if (fd < 0)
-        return;
-    if (getsockname(fd, &from.any, &len) == 0)
-        *out = ip_endpoint_of(at->is_v6, at->is_v6 ? (void *)&from.v6.sin6_addr : &from.v4.sin_addr, at->port);
-    close(fd);
+    (void)socket_address_source(socket_address_of(at->is_v6, at->address, at->port), out);
 }
 
 /* The rules refuse every other port themselves. With a hop limit of 1, no other host can do that in their place. */
@@ -102,7 +83,7 @@ int reach_check_rules(const struct ip_endpoint *virtual)
 {
     struct ip_endpoint other = *virtual;
     other.port = virtual->port == DISCARD_PORT ? DISCARD_PORT + 1 : DISCARD_PORT;
-    int fd = open_socket(&other, SOCK_STREAM);
+    int fd = open_socket(&other);
     if (other.is_v6)
         set_option(fd, IPPROTO_IPV6, IPV6_UNICAST_HOPS, 1);
     else

@@ -4,7 +4,6 @@
 #include "cli/virtual/table.h"
 
 #include <ifaddrs.h>
-#include <netinet/in.h>
 #include <string.h>
 
 #include "base/array.h"
@@ -15,6 +14,7 @@
 #include "cli/cli.h"
 #include "cli/export/catalog.h"
 #include "cli/virtual/reach.h"
+#include "platform/net/socket_address.h"
 
 #define HOLD_MS          30000
 #define READ_ALL_MS      60000 /* Neither WATCH nor INFO reveals a change of the regions or of the token's rights. */
@@ -48,13 +48,6 @@ const struct rule_target *virtual_find_target(const struct virtual_entry *v, con
 
 /* ── this host ── */
 
-static struct ip_endpoint socket_endpoint(const struct sockaddr *address)
-{
-    if (address->sa_family == AF_INET6)
-        return ip_endpoint_of(true, &((const struct sockaddr_in6 *)(const void *)address)->sin6_addr, 0);
-    return ip_endpoint_of(false, &((const struct sockaddr_in *)(const void *)address)->sin_addr, 0);
-}
-
 /* Appends an interface's IP address to `networks`. Skips link-local ones, which come and go with containers. */
 static void add_network(const struct ifaddrs *a, struct buf *networks)
 {
@@ -62,7 +55,8 @@ static void add_network(const struct ifaddrs *a, struct buf *networks)
         return;
     if (a->ifa_addr->sa_family != AF_INET && a->ifa_addr->sa_family != AF_INET6)
         return;
-    const struct ip_endpoint address = socket_endpoint(a->ifa_addr), mask = socket_endpoint(a->ifa_netmask);
+    const struct ip_endpoint address = socket_address_endpoint(a->ifa_addr);
+    const struct ip_endpoint mask = socket_address_endpoint(a->ifa_netmask);
     struct host_network network = {.is_v6 = address.is_v6};
     for (size_t i = 0; i < sizeof(mask.address); i++) {
         network.address[i] = address.address[i];
@@ -258,7 +252,7 @@ void virtual_connected(struct virtual_table *t, const struct client *c)
     struct sockaddr_storage peer;
     socklen_t len = sizeof(peer);
     if (getpeername(c->fd, (struct sockaddr *)&peer, &len) == 0 && peer.ss_family != AF_UNIX)
-        t->server = socket_endpoint((struct sockaddr *)&peer);
+        t->server = socket_address_endpoint(&peer);
     for (size_t i = 0; i < t->n; i++)
         t->entries[i].is_held = t->entries[i].n_targets > 0;
     t->hold_ms = clock_mono_ms() + HOLD_MS;

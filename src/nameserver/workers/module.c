@@ -155,7 +155,7 @@ static int load_cookie_secrets(const char *path, struct cookie_secrets *out, str
     char *text;
     size_t len;
     struct err reason;
-    int rc = secret_load(path, "cookie_secret_file", COOKIE_SECRETS_FILE_MAX, true, &text, &len, e);
+    int rc = secret_load(path, "cookie_secret_file", COOKIE_SECRETS_FILE_MAX, &text, &len, e);
     if (rc != 0)
         return rc;
     rc = cookie_secrets_parse(text, out, &reason);

@@ -3,6 +3,7 @@ noinst_LIBRARIES += libnet_tls.a
 libnet_tls_a_SOURCES = \
 	src/platform/net/dial_error.c \
 	src/platform/net/dial_error.h \
+	src/platform/net/socket_address.h \
 	src/platform/net/tls.c \
 	src/platform/net/tls.h
 

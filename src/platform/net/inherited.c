@@ -5,7 +5,6 @@
 #include "platform/net/inherited.h"
 
 #include <fcntl.h>
-#include <netinet/in.h>
 #include <limits.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +15,7 @@
 #include "base/log.h"
 #include "base/text/number.h"
 #include "platform/net/listen.h"
+#include "platform/net/socket_address.h"
 
 #define FIRST_FD 3
 
@@ -66,20 +66,15 @@ static bool bound_address(int fd, struct config_listen *out)
     *out = (struct config_listen){.port = 0};
     if (getsockname(fd, (struct sockaddr *)&addr, &len) != 0)
         return false;
-    if (addr.ss_family == AF_INET) {
-        const struct sockaddr_in *v4 = (const struct sockaddr_in *)&addr;
-        out->port = ntohs(v4->sin_port);
-        memcpy(out->address, &v4->sin_addr, 4);
-    } else if (addr.ss_family == AF_INET6) {
-        const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)&addr;
-        out->is_v6 = true;
-        out->port = ntohs(v6->sin6_port);
-        memcpy(out->address, &v6->sin6_addr, 16);
-    } else if (addr.ss_family == AF_UNIX) {
-        out->is_unix = true;
-        memcpy(out->path, ((const struct sockaddr_un *)&addr)->sun_path, sizeof(out->path) - 1);
+    if (addr.ss_family == AF_INET || addr.ss_family == AF_INET6) {
+        const struct ip_endpoint at = socket_address_endpoint(&addr);
+        *out = (struct config_listen){.is_v6 = at.is_v6, .port = at.port};
+        memcpy(out->address, at.address, sizeof(out->address));
+        return true;
     }
-    return addr.ss_family == AF_INET || addr.ss_family == AF_INET6 || addr.ss_family == AF_UNIX;
+    out->is_unix = addr.ss_family == AF_UNIX;
+    memcpy(out->path, ((const struct sockaddr_un *)&addr)->sun_path, sizeof(out->path) - 1);
+    return out->is_unix;
 }
 
 /* Returns the socket's type, such as SOCK_DGRAM, or 0 on an error. */

@@ -25,6 +25,7 @@
 #include <unistd.h>
 
 #include "base/text/cstr.h"
+#include "platform/net/socket_address.h"
 
 #define BACKLOG       1024
 #define UDP_BUFFER    (1024 * 1024) /* requested buffer size; the kernel caps it at net.core.rmem_max */
@@ -40,18 +41,10 @@ void listen_address(const struct config_listen *at, struct listen_address *out)
         un->sun_family = AF_UNIX;
         CSTR_COPY(un->sun_path, at->path);
         out->len = sizeof(*un);
-    } else if (at->is_v6) {
-        struct sockaddr_in6 *v6 = (struct sockaddr_in6 *)&out->addr;
-        v6->sin6_family = AF_INET6;
-        v6->sin6_port = htons(at->port);
-        memcpy(&v6->sin6_addr, at->address, 16);
-        out->len = sizeof(*v6);
     } else {
-        struct sockaddr_in *v4 = (struct sockaddr_in *)&out->addr;
-        v4->sin_family = AF_INET;
-        v4->sin_port = htons(at->port);
-        memcpy(&v4->sin_addr, at->address, 4);
-        out->len = sizeof(*v4);
+        const union socket_address ip = socket_address_of(at->is_v6, at->address, at->port);
+        memcpy(&out->addr, &ip, sizeof(ip));
+        out->len = sizeof(ip);
     }
 }
 
@@ -155,10 +148,7 @@ static int read_bound_port(struct config_listen *at, int fd)
     socklen_t len = sizeof(addr);
     if (getsockname(fd, (struct sockaddr *)&addr, &len) != 0)
         return -1;
-    if (at->is_v6)
-        at->port = ntohs(((struct sockaddr_in6 *)&addr)->sin6_port);
-    else
-        at->port = ntohs(((struct sockaddr_in *)&addr)->sin_port);
+    at->port = socket_address_endpoint(&addr).port;
     return 0;
 }
 
@@ -240,22 +230,21 @@ static int open_unix(const struct config_listen *at, int *fd)
     return bind_unix(*fd, &address);
 }
 
-int listen_open(struct config_listen *at, int socktype, int *fd, struct err *e)
+int listen_open(struct config_listen *at, int *fd, struct err *e)
 {
     *fd = -1;
     int rc;
     if (at->is_unix)
         rc = open_unix(at, fd);
     else
-        rc = open_inet(at, socktype, EXCLUSIVE, fd);
-    if (rc == 0 && socktype == SOCK_STREAM)
+        rc = open_inet(at, SOCK_STREAM, EXCLUSIVE, fd);
+    if (rc == 0)
         rc = listen(*fd, BACKLOG);
     if (rc != 0) {
-        rc = fail(at, socktype, *fd, errno, e);
+        rc = fail(at, SOCK_STREAM, *fd, errno, e);
         *fd = -1;
-        return rc;
     }
-    return 0;
+    return rc;
 }
 
 static int set_nonblock_cloexec(int fd)

@@ -19,10 +19,10 @@ void listen_address(const struct config_listen *at, struct listen_address *out);
 /* Formats an address as "127.0.0.1:53", "[::1]:53" or "unix:/path". Returns `out`. */
 char *listen_text(const struct config_listen *at, char out[LISTEN_TEXT_MAX]);
 
-/* Opens and binds a socket, and listens if it is SOCK_STREAM. Port 0 in `at` is replaced by the assigned port. A stale
+/* Opens a stream socket, and listens on it. Port 0 in `at` is replaced by the assigned port. A stale
  * Unix socket file is replaced, but one in use is an error. Like loopback, a Unix socket is open to all local users;
  * restrict access through its directory. Returns 0 or ERR_IO. */
-int listen_open(struct config_listen *at, int socktype, int *fd, struct err *e) MUST_CHECK;
+int listen_open(struct config_listen *at, int *fd, struct err *e) MUST_CHECK;
 
 /* Applies the options of listen_open to an inherited socket. Returns 0 or ERR_IO, and never closes `fd`. */
 int listen_adopt(const struct config_listen *at, int socktype, int fd, struct err *e) MUST_CHECK;

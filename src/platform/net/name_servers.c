@@ -19,6 +19,7 @@
 #include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "dns/resolv_conf.h"
+#include "platform/net/socket_address.h"
 
 #define RESOLVED_FILE "/run/systemd/resolve/resolv.conf" /* Lists the upstreams of systemd-resolved. */
 #define SEPARATORS    " \t\r\n,;"
@@ -56,33 +57,15 @@ void name_servers_print(struct buf *out, const char *keyword, const struct serve
     }
 }
 
-/* Writes the socket address of a server, and returns its length. */
-static socklen_t server_sockaddr(const struct forward_server *s, struct sockaddr_storage *out)
-{
-    memset(out, 0, sizeof(*out));
-    if (s->is_v6) {
-        struct sockaddr_in6 *a = (struct sockaddr_in6 *)out;
-        a->sin6_family = AF_INET6;
-        a->sin6_port = htons(s->port);
-        a->sin6_scope_id = s->scope;
-        memcpy(&a->sin6_addr, s->address, 16);
-        return sizeof(*a);
-    }
-    struct sockaddr_in *a = (struct sockaddr_in *)out;
-    a->sin_family = AF_INET;
-    a->sin_port = htons(s->port);
-    memcpy(&a->sin_addr, s->address, 4);
-    return sizeof(*a);
-}
-
 int name_server_connect(const struct forward_server *server, int type)
 {
-    struct sockaddr_storage address;
-    socklen_t len = server_sockaddr(server, &address);
-    int fd = socket(address.ss_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    union socket_address address = socket_address_of(server->is_v6, server->address, server->port);
+    if (server->is_v6)
+        address.v6.sin6_scope_id = server->scope;
+    int fd = socket(address.any.sa_family, type | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return -1;
-    int rc = connect(fd, (struct sockaddr *)&address, len);
+    int rc = connect(fd, &address.any, sizeof(address));
     if (rc == 0 || errno == EINPROGRESS)
         return fd;
     int error = errno;

@@ -21,6 +21,7 @@
 #include <unistd.h>
 
 #include "base/text/number.h"
+#include "platform/net/socket_address.h"
 
 static bool is_operator_user(uid_t user)
 {
@@ -64,15 +65,9 @@ static bool unix_peer_is_operator(int fd, gid_t group)
 /* Copies an IPv4 or IPv6 socket address into the fields of a sock_diag request. */
 static void copy_endpoint(const struct sockaddr_storage *from, void *address, __be16 *port)
 {
-    if (from->ss_family == AF_INET) {
-        const struct sockaddr_in *v4 = (const struct sockaddr_in *)from;
-        memcpy(address, &v4->sin_addr, sizeof(v4->sin_addr));
-        *port = v4->sin_port;
-    } else {
-        const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)from;
-        memcpy(address, &v6->sin6_addr, sizeof(v6->sin6_addr));
-        *port = v6->sin6_port;
-    }
+    const struct ip_endpoint at = socket_address_endpoint(from);
+    memcpy(address, at.address, sizeof(at.address));
+    *port = htons(at.port);
 }
 
 /* Looks up this host's TCP socket that is bound to `from` and connected to `to`. Returns false if there is none. */

@@ -74,7 +74,7 @@ static int open_one(struct socket_list *s, size_t i, const char *user, struct in
         return listen_adopt(at, SOCK_STREAM, s->fds[i], e);
     if (at->is_unix)
         s->has_created_dir[i] = parent_dir_create(at->path, user);
-    return listen_open(at, SOCK_STREAM, &s->fds[i], e);
+    return listen_open(at, &s->fds[i], e);
 }
 
 int sockets_open_list(const struct config_listen *at, size_t n, const char *user, struct inherited *inherited,

@@ -22,15 +22,14 @@ static int fail(const char *path, const char *option, struct err *e)
     return err_set(e, ERR_IO, "%s %s: %s", option, path, strerror(errno));
 }
 
-/* Reads an open file of at most `max` bytes into an allocated, NUL-terminated string. With `is_private`, rejects a file
+/* Reads an open file of at most `max` bytes into an allocated, NUL-terminated string. Rejects a file
  * that is world-accessible or group-writable. `path` and `option` appear only in error messages. */
-static int load_fd(int fd, const char *path, const char *option, size_t max, bool is_private, char **out, size_t *len,
-                   struct err *e)
+static int load_fd(int fd, const char *path, const char *option, size_t max, char **out, size_t *len, struct err *e)
 {
     struct stat st;
     if (fstat(fd, &st) != 0)
         return fail(path, option, e);
-    if (is_private && (st.st_mode & (S_IRWXO | S_IWGRP)) != 0)
+    if ((st.st_mode & (S_IRWXO | S_IWGRP)) != 0)
         return err_set(e, ERR_BADARG, "%s %s is accessible to other users; run chmod 0640 %s", option, path, path);
     struct buf text;
     buf_init(&text, max);
@@ -51,13 +50,12 @@ static int load_fd(int fd, const char *path, const char *option, size_t max, boo
     return rc;
 }
 
-int secret_load(const char *path, const char *option, size_t max, bool is_private, char **out, size_t *len,
-                struct err *e)
+int secret_load(const char *path, const char *option, size_t max, char **out, size_t *len, struct err *e)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
     if (fd < 0)
         return fail(path, option, e);
-    int rc = load_fd(fd, path, option, max, is_private, out, len, e);
+    int rc = load_fd(fd, path, option, max, out, len, e);
     close(fd);
     return rc;
 }
@@ -65,7 +63,7 @@ int secret_load(const char *path, const char *option, size_t max, bool is_privat
 int secret_check(const char *path, const char *option, struct err *e)
 {
     char *text = NULL;
-    int rc = secret_load(path, option, KEY_FILE_MAX, true, &text, &(size_t){0}, e);
+    int rc = secret_load(path, option, KEY_FILE_MAX, &text, &(size_t){0}, e);
     secret_free(text);
     return rc;
 }
@@ -84,7 +82,7 @@ int password_load(const char *path, const char *option, char **out, struct err *
     size_t len;
     if (path == NULL)
         return 0;
-    int rc = secret_load(path, option, PASSWORD_FILE_MAX, true, &text, &len, e);
+    int rc = secret_load(path, option, PASSWORD_FILE_MAX, &text, &len, e);
     if (rc != 0)
         return rc;
     len = strcspn(text, "\r\n");

@@ -34,7 +34,7 @@ static void expect_error(const char *path, size_t max, int code, const char *mes
     size_t len;
     struct err e = {.code = 0};
     long n_blocks = heap_live();
-    assert_int_equal(secret_load(path, "key_file", max, true, &text, &len, &e), code);
+    assert_int_equal(secret_load(path, "key_file", max, &text, &len, &e), code);
     assert_string_equal(e.text, message);
     assert_int_equal(heap_live(), n_blocks);
 }
@@ -43,7 +43,7 @@ static void file_may_have_the_maximum_size(void **state)
 {
     char *text = NULL;
     size_t len = 0;
-    assert_int_equal(secret_load("key", "key_file", 8, true, &text, &len, NULL), 0);
+    assert_int_equal(secret_load("key", "key_file", 8, &text, &len, NULL), 0);
     assert_string_equal(text, "12345678");
     assert_int_equal(len, 8);
     secret_free(text);
