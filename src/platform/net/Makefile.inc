@@ -34,7 +34,6 @@ libnet_a_SOURCES = \
 	src/platform/net/hostnet/default_address.h \
 	src/platform/net/hostnet/hostnet.c \
 	src/platform/net/hostnet/hostnet.h \
-	src/platform/net/hostnet/ioctl.c \
 	src/platform/net/hostnet/kernel.h \
 	src/platform/net/hostnet/module.c \
 	src/platform/net/hostnet/module.h \

@@ -355,6 +355,7 @@ static void on_timer(struct ev_loop *loop, ev_timer *timer, int revents)
 static void translate(struct container *c, const struct inspection *i)
 {
     struct container_table *t = c->table;
+    char route[ADDRESS_TEXT_MAX];
     const struct translation_input in = {
         .container = i->container,
         .owner = i->owner != NULL ? i->owner : i->container,
@@ -362,7 +363,7 @@ static void translate(struct container *c, const struct inspection *i)
         .uses_compose = t->options.compose,
         .open_port = c->open_port,
         .agent = {.host_address = t->host_address,
-                  .route_address = t->route_address[0] != '\0' ? t->route_address : NULL,
+                  .route_address = t->route.len != 0 ? hostnet_ip_text(&t->route, route) : NULL,
                   .is_host_unknown = t->own_networks != NULL && !t->options.has_address,
                   .is_address_chosen = !t->options.has_address,
                   .networks = t->own_networks,

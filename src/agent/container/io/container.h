@@ -8,6 +8,7 @@
 #include "agent/container/translate.h"
 #include "base/list.h"
 #include "base/map.h"
+#include "platform/net/hostnet/hostnet.h"
 
 #define CONTAINERS_MAX 4096 /* with relevant labels, of all engines together */
 
@@ -19,7 +20,8 @@ struct container_table {
     json_t *servers;                   /* has a key for each service with a container that has listened, or is NULL */
     json_t *routable;                  /* agent_location.routable, for the inspections since the last listing */
 
-    char host_address[ADDRESS_TEXT_MAX], route_address[ADDRESS_TEXT_MAX]; /* see struct agent_location */
+    char host_address[ADDRESS_TEXT_MAX]; /* see struct agent_location */
+    struct hostnet_ip route;             /* its route_address, which may be absent */
 
     struct map by_id;
     struct list queue;  /* containers that wait for an inspection */

@@ -17,7 +17,6 @@
 #include "platform/net/hostnet/kernel.h"
 
 #define IDLE_CONNECTIONS_MAX 4
-#define NETWORK_READS_MAX    3      /* A container that starts or stops interrupts a read. */
 #define REINSPECT_MS         300000 /* for a change that neither an event nor a listing has shown */
 
 struct container_source {
@@ -27,7 +26,6 @@ struct container_source {
     bool has_ended_listing;
     bool seeks_own_container;   /* Inspections wait, because their addresses depend on the result. */
     bool uses_route;            /* The host's address is on loopback, and no operator has chosen that. */
-    struct hostnet_ip route;    /* table.route_address, which may be absent */
     struct ifaddrs *interfaces; /* read once per listing, or NULL */
     size_t n_engines;
     struct engine_link engines[];
@@ -122,25 +120,18 @@ static void detect_own_container(struct container_source *all, const json_t *sum
 
 /* ── the host's addresses ── */
 
-/* Brings table.route_address up to date, unless the host's network cannot be read. */
+/* Brings table.route up to date, unless the host's network cannot be read. */
 static void follow_default_route(struct container_source *all)
 {
     struct hostnet network = {0};
-    int rc = all->uses_route ? ERR_MORE : 0;
-    for (unsigned i = 0; rc == ERR_MORE && i < NETWORK_READS_MAX; i++) {
-        hostnet_fini(&network);
-        rc = hostnet_read_netlink(&network);
-    }
-    struct hostnet_choice choice = hostnet_choose(&network, &all->route);
+    int rc = all->uses_route ? hostnet_read_netlink(&network) : 0;
+    struct hostnet_choice choice = hostnet_choose(&network, &all->table.route);
     hostnet_fini(&network);
     if (choice.basis != HOSTNET_BY_ROUTE)
         choice.ip = (struct hostnet_ip){0};
-    if (rc != 0 || hostnet_ip_equal(&choice.ip, &all->route))
+    if (rc != 0 || hostnet_ip_equal(&choice.ip, &all->table.route))
         return;
-    all->route = choice.ip;
-    all->table.route_address[0] = '\0';
-    if (all->route.len != 0)
-        hostnet_ip_text(&all->route, all->table.route_address);
+    all->table.route = choice.ip;
     inspect_all(all);
 }
 

@@ -9,8 +9,8 @@
 #include <unistd.h>
 
 #include "base/array.h"
-#include "platform/net/hostnet/kernel.h"
 #include "platform/net/name_servers.h"
+#include "platform/net/socket_address.h"
 
 #define LOOPBACK_NET 127 /* The first byte of an IPv4 loopback address. */
 
@@ -55,7 +55,10 @@ enum defaults_reach upstream_reach(const struct hostnet *h, const struct forward
     /* A tunnel may carry all traffic, but a global address remains reachable without it. */
     if (reach != REACH_ROUTED || !is_private(&ip))
         return reach;
-    struct hostnet_ip source_ip = hostnet_source_towards(&ip, server->port);
+    struct ip_endpoint from;
+    if (!socket_address_source(socket_address_of(server->is_v6, server->address, server->port), &from))
+        return REACH_ROUTED;
+    const struct hostnet_ip source_ip = hostnet_ip(from.is_v6, from.address);
     const struct hostnet_address *source = hostnet_find_address(h, &source_ip);
     if (source != NULL && hostnet_is_tunnel(h, source->link))
         return REACH_TUNNEL;

@@ -14,7 +14,7 @@
 
 static const char *const tunnel_kinds[] = {"tun", "wireguard", "amneziawg", "ovpn*",  "ppp",    "xfrm",  "vti*", "ipip",
                                            "sit", "gre*",      "ip6gre*",   "ip6tnl", "geneve", "vxlan", NULL};
-/* The names are the only evidence where netlink is refused, and for drivers that report no kind. */
+/* The names are the only evidence for drivers that report no kind. */
 static const char *const tunnel_names[] = {"tun*", "tap*", "wg*", "ppp*", "vpn*", "tailscale*", "zt*", NULL};
 static const char *const guest_names[] = {"docker*", "br-????????????", "podman*",  "cni*",   "virbr*",
                                           "lxcbr*",  "lxdbr*",          "incusbr*", "cali*",  "cilium_*",

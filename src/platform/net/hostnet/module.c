@@ -2,7 +2,7 @@
  *
  * - If a read fails, the previous state stays in use and the read is repeated.
  * - If the kernel sends no events (gVisor), the network is read periodically.
- * - If netlink is refused altogether, it is read periodically through ioctl(2). */
+ * - If netlink is refused altogether, the server does not start: it would take 127.0.0.1 for the host's address. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "platform/net/hostnet/module.h"
@@ -15,29 +15,9 @@
 #include "base/log.h"
 #include "platform/net/hostnet/kernel.h"
 
-#define SETTLE_S      0.1  /* from the first event of a burst to the read */
-#define POLL_S        2.0  /* between reads without events, and after a failure */
-#define LOG_QUIET_S   10.0 /* between log messages about changed addresses */
-#define READ_ATTEMPTS 3
-
-/* Replaces `next`, which is zero or holds a failed attempt, with what `read` finds. */
-static int read_with(const struct hostnet_monitor *m, int (*read)(struct hostnet *h), struct hostnet *next)
-{
-    hostnet_fini(next);
-    next->peer = m->deps.peer;
-    return read(next);
-}
-
-static int read_network(struct hostnet_monitor *m, struct hostnet *next)
-{
-    int rc = ERR_MORE;
-    for (unsigned i = 0; rc == ERR_MORE && i < READ_ATTEMPTS; i++)
-        rc = read_with(m, hostnet_read_netlink, next);
-    bool is_netlink_refused = rc == ERR_IO && !ev_is_active(&m->events);
-    if (is_netlink_refused)
-        return read_with(m, hostnet_read_ioctl, next);
-    return rc;
-}
+#define SETTLE_S    0.1  /* from the first event of a burst to the read */
+#define POLL_S      2.0  /* between reads without events, and after a failure */
+#define LOG_QUIET_S 10.0 /* between log messages about changed addresses */
 
 /* Makes the next read happen in `delay_s` seconds, unless one is due earlier. */
 static void schedule_read(struct hostnet_monitor *m, double delay_s)
@@ -66,8 +46,8 @@ static void handle_failure(struct hostnet_monitor *m, int rc)
 /* Replaces m->current with the present state, or leaves it unchanged and schedules another attempt. */
 static void refresh(struct hostnet_monitor *m)
 {
-    struct hostnet next = {.links = NULL};
-    int rc = read_network(m, &next);
+    struct hostnet next = {.peer = m->deps.peer};
+    int rc = hostnet_read_netlink(&next);
     if (rc != 0) {
         handle_failure(m, rc);
         hostnet_fini(&next);
@@ -183,6 +163,8 @@ int hostnet_module_start(struct hostnet_monitor *m, const struct hostnet_module_
     m->timer.data = m;
     subscribe(m); /* before the first read, so that no change is missed */
     refresh(m);
+    if (m->is_failing && !ev_is_active(&m->events))
+        return err_set(e, ERR_IO, "cannot read this host's network; allow the address family AF_NETLINK");
     (void)update_address(m);
     return 0;
 }

@@ -15,8 +15,13 @@
 
 #define DATAGRAM_MAX    32768 /* The kernel puts at most this many bytes into one part of a dump. */
 #define EVENTS_PER_CALL 256
+#define READ_ATTEMPTS   3
 /* A VPN covers the Internet with two /1 routes, or with a list of short prefixes that omits the private networks. */
 #define BROAD_PREFIX_MAX 8
+
+/* The destinations whose routes stand for "the Internet": the addresses of a.root-servers.net. */
+static const struct hostnet_ip public_v4 = {4, {198, 41, 0, 4}};
+static const struct hostnet_ip public_v6 = {16, {0x20, 0x01, 0x05, 0x03, 0xba, 0x3e, [13] = 0x02, [15] = 0x30}};
 
 /* Bytes that remain to be parsed. */
 struct netlink_span {
@@ -298,8 +303,8 @@ static int read_all(int fd, struct hostnet *h)
         rc = dump(fd, RTM_GETROUTE, on_route, h);
     if (rc != 0)
         return rc;
-    h->internet_v4 = look_up(fd, &HOSTNET_PUBLIC_V4);
-    h->internet_v6 = look_up(fd, &HOSTNET_PUBLIC_V6);
+    h->internet_v4 = look_up(fd, &public_v4);
+    h->internet_v6 = look_up(fd, &public_v6);
     if (h->peer.len != 0)
         h->to_peer = look_up(fd, &h->peer);
     return 0;
@@ -319,11 +324,17 @@ static void close_keeping_errno(int fd)
 
 int hostnet_read_netlink(struct hostnet *h)
 {
-    int fd = open_socket();
-    if (fd < 0)
-        return ERR_IO;
-    int rc = read_all(fd, h);
-    close_keeping_errno(fd);
+    const struct hostnet_ip peer = h->peer;
+    int rc = ERR_MORE;
+    for (unsigned i = 0; rc == ERR_MORE && i < READ_ATTEMPTS; i++) {
+        hostnet_fini(h);
+        h->peer = peer;
+        int fd = open_socket(); /* The previous one still has the rest of its dump. */
+        if (fd < 0)
+            return ERR_IO;
+        rc = read_all(fd, h);
+        close_keeping_errno(fd);
+    }
     return rc;
 }
 

@@ -5,6 +5,7 @@ import json
 import os
 import signal
 import socket
+import subprocess
 import sys
 
 import dns.message
@@ -262,11 +263,10 @@ def test_the_route_to_etcd_precedes_the_default_route(host, start):
 
 
 @pytest.mark.ipv6
-@pytest.mark.parametrize("through", [(), WITHOUT_NETLINK], ids=["netlink", "no netlink"])
-def test_an_ipv6_only_host_has_its_preferred_address(host, start, through):
+def test_an_ipv6_only_host_has_its_preferred_address(host, start):
     host.ip("address add 2001:db8::5/64 dev eth0 nodad", "address add 2001:db8::6/64 dev eth0 nodad preferred_lft 0",
             "route add default via fe80::1 dev eth0")
-    assert addresses(start(through=through), "db", "AAAA") == ["2001:db8::5"]
+    assert addresses(start(), "db", "AAAA") == ["2001:db8::5"]
 
 
 # ── the client ──
@@ -337,10 +337,16 @@ def test_a_change_is_found_after_the_kernel_has_dropped_its_events(host, start):
     wait_for(s, "db", LAN)
 
 
-def test_without_netlink_the_network_is_polled(host, start):
+def test_without_netlink_the_server_does_not_start(host):
+    done = subprocess.run([*host.wrapper, *WITHOUT_NETLINK, "socket", os.environ["ROLLCALLD"], "--dev"],
+                          capture_output=True, text=True, timeout=TIMEOUT_S, check=False)
+    assert done.returncode == 1 and "cannot read this host's network; allow the address family" in done.stderr, done
+
+
+def test_without_netlink_events_the_network_is_polled(host, start):
     host.ip("route add local 192.168.1.99 dev lo")
     with Upstream() as upstream:
-        s = start(options={"forward.upstreams": upstream.address}, through=WITHOUT_NETLINK)
+        s = start(options={"forward.upstreams": upstream.address}, through=[*WITHOUT_NETLINK, "bind"])
         s.wait_log("netlink_refused")
         assert addresses(s, "db") == ["127.0.0.1"]
         assert (rcode_from("172.17.0.1"), rcode_from("192.168.1.99")) == ("NOERROR", "REFUSED")

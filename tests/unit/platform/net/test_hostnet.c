@@ -393,10 +393,10 @@ static void keyword_local_covers_loopback_and_the_connected_networks(void **stat
 
 /* ── the kernel ── */
 
-static void loopback_is_found_without_netlink(void **state)
+static void loopback_is_found(void **state)
 {
     hostnet_fini(&h);
-    assert_int_equal(hostnet_read_ioctl(&h), 0);
+    assert_int_equal(hostnet_read_netlink(&h), 0);
     const struct hostnet_address *a = hostnet_find_address(&h, &(struct hostnet_ip){4, {127, 0, 0, 1}});
     assert_non_null(a);
     assert_int_equal(a->prefix_len, 8);
@@ -423,7 +423,7 @@ int main(void)
         TEST(addresses_digest_ignores_containers),
         TEST(route_digest_follows_the_path_to_the_internet),
         TEST(keyword_local_covers_loopback_and_the_connected_networks),
-        TEST(loopback_is_found_without_netlink),
+        TEST(loopback_is_found),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
