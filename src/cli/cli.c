@@ -7,6 +7,7 @@
 #include "base/io/backoff.h"
 #include "cli/input/suggest.h"
 #include "cli/json.h"
+#include "client/cmdline/screen.h"
 
 const struct cli_command *cli_find_command(const char *name)
 {
@@ -44,6 +45,13 @@ static int check_reply(const char *request, struct reply *r)
         fputs("rollcall: for the status of a service, run `rollcall ls SERVICE`\n", stderr);
     reply_fini(r);
     return status;
+}
+
+int cli_open(const struct cli *cli, struct client *c)
+{
+    struct err e = {.code = 0};
+    client_init(c, &cli->client);
+    return client_open(c, &e) == 0 ? CLI_OK : cli_fail_err(&e);
 }
 
 int cli_call(struct client *c, const char *const *argv, size_t n, struct reply *out)
@@ -124,18 +132,22 @@ int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_t
     return cli_expect(out, type, 0);
 }
 
+int cli_ask(const struct client_options *options, const char *const *argv, size_t n, struct reply *out, struct err *e)
+{
+    struct client c;
+    *out = (struct reply){.type = REPLY_NULL};
+    client_init(&c, options);
+    int rc = client_open(&c, e);
+    if (rc == 0)
+        rc = client_call(&c, argv, n, out, e);
+    client_close(&c);
+    return rc;
+}
+
 void cli_fetch_optional(const struct cli *cli, const char *command, const char *service, struct reply *out)
 {
-    const char *const argv[] = {command, service};
-    struct client c;
     struct err e;
-    client_init(&c, &cli->client);
-    int rc = client_open(&c, &e);
-    if (rc == 0)
-        rc = client_call(&c, argv, service != NULL ? 2 : 1, out, &e);
-    if (rc != 0)
-        *out = (struct reply){.type = REPLY_NULL};
-    client_close(&c);
+    (void)cli_ask(&cli->client, (const char *const[]){command, service}, service != NULL ? 2 : 1, out, &e);
 }
 
 void cli_connect_as_operator(struct cli *cli)
@@ -160,4 +172,38 @@ int cli_print_reply(const struct cli *cli, const struct reply *r,
     else
         write_text(r, &out);
     return cli_print(&out);
+}
+
+int cli_print_list(struct cli *cli, const char *const *argv, size_t n, const char *if_empty,
+                   void (*write_table)(const struct reply *list, struct buf *out))
+{
+    struct reply list;
+    struct buf out = {0};
+    int status = cli_request(cli, argv, n, REPLY_LIST, &list);
+    if (status != CLI_OK)
+        return status;
+    if (cli->is_json)
+        json_list(&out, &list);
+    else if (list.n == 0)
+        fprintf(stderr, "%s\n", if_empty);
+    else
+        write_table(&list, &out);
+    reply_fini(&list);
+    return cli_print(&out);
+}
+
+void cli_write_fields(const struct reply *list, const char *const *headers, const char *const *fields, struct buf *out)
+{
+    struct screen_table t;
+    screen_table_begin(&t, headers, screen_has_color());
+    for (size_t i = 0; i < list->n; i++) {
+        for (size_t column = 0; column < t.n_columns; column++) {
+            const struct reply *value = reply_field(&list->items[i], fields[column]);
+            if (value != NULL && value->type == REPLY_NUMBER)
+                screen_cell_number(&t, value->number);
+            else
+                screen_cell(&t, reply_text(value, "-"));
+        }
+    }
+    screen_table_end(&t, out);
 }

@@ -1,5 +1,5 @@
-/* The table of commands, and their requests to the server. Functions that return int return an exit status and print
- * any error to stderr. */
+/* The table of commands, and their requests to the server. Functions that return int without a struct err return an exit
+ * status and print any error to stderr. */
 #ifndef CLI_CLI_H
 #define CLI_CLI_H
 
@@ -12,9 +12,14 @@ extern const struct cli_command cli_commands[]; /* terminated by an entry with a
 int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_type type, struct reply *out);
 /* Like cli_request, but `out` may have any type, or be an error reply, which is not printed. */
 int cli_request_unchecked(struct cli *cli, const char *const *argv, size_t n, struct reply *out);
+/* Sends one request on a new connection, and prints nothing. Returns 0 with a reply, which may be an error reply, or an
+ * error of the client with REPLY_NULL. The caller frees it. */
+int cli_ask(const struct client_options *options, const char *const *argv, size_t n, struct reply *out, struct err *e);
 /* Sends `command`, with `service` unless that is NULL, on a new connection, for details that the caller can do without.
  * Prints no error: `out` is REPLY_NULL if the request fails, and may be an error reply. The caller frees it. */
 void cli_fetch_optional(const struct cli *cli, const char *command, const char *service, struct reply *out);
+/* Initializes a client and connects it. The caller closes it after CLI_OK. */
+int cli_open(const struct cli *cli, struct client *c);
 /* Sends a request on an open connection. Returns CLI_OK with the reply, which the caller frees. Otherwise prints the
  * error and returns its exit status, which is CLI_REFUSED for an error reply. */
 int cli_call(struct client *c, const char *const *argv, size_t n, struct reply *out);
@@ -31,6 +36,14 @@ void cli_connect_as_operator(struct cli *cli);
 /* Prints a reply as one line of JSON with --json, and otherwise as the text that `write_text` appends. */
 int cli_print_reply(const struct cli *cli, const struct reply *r,
                     void (*write_text)(const struct reply *r, struct buf *out));
+/* Requests a list, and prints it as JSON or as the table that `write_table` appends. In place of an empty table, prints
+ * the line `if_empty` to stderr. */
+int cli_print_list(struct cli *cli, const char *const *argv, size_t n, const char *if_empty,
+                   void (*write_table)(const struct reply *list, struct buf *out));
+
+/* Appends a table with one column for each of `fields`, which are numbers or strings. A missing one is shown as "-".
+ * `headers` ends with NULL. */
+void cli_write_fields(const struct reply *list, const char *const *headers, const char *const *fields, struct buf *out);
 
 /* Looks up a command. For an unknown name, prints an error with a suggestion and returns NULL. */
 const struct cli_command *cli_find_command(const char *name);

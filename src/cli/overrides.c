@@ -44,16 +44,9 @@ static int parse_override(const struct reply *map, struct override *out, struct 
     return 0;
 }
 
-/* Converts the reply to OVERRIDE into a sorted array, which the caller frees. Returns 0, ERR_NOAUTH or ERR_UNAVAILABLE
- * for an error reply, or ERR_FORMAT. */
+/* Converts the reply to OVERRIDE into a sorted array, which the caller frees. Returns 0 or ERR_FORMAT. */
 static int parse_list(struct reply *list, struct override_list *out, struct err *e)
 {
-    if (reply_is_error(list, "NOAUTH"))
-        return err_set(e, ERR_NOAUTH, "%s", list->text);
-    if (list->type == REPLY_ERROR)
-        return err_set(e, ERR_UNAVAILABLE, "%s", list->text);
-    if (list->type != REPLY_LIST)
-        return err_set(e, ERR_FORMAT, "invalid reply to OVERRIDE: expected a list");
     reply_trim_padding(list);
     struct override *items = xcalloc(list->n, sizeof(*items));
     for (size_t i = 0; i < list->n; i++) {
@@ -73,6 +66,8 @@ int overrides_fetch(struct client *c, struct override_list *out, struct err *e)
     struct reply list;
     *out = (struct override_list){0};
     int rc = client_call(c, (const char *const[]){"OVERRIDE"}, 1, &list, e);
+    if (rc == 0)
+        rc = reply_expect(&list, REPLY_LIST, "OVERRIDE", e);
     if (rc != 0)
         return rc;
     rc = parse_list(&list, out, e);

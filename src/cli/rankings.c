@@ -1,4 +1,4 @@
-/* Collects the rows of all replies, and merges them by sorting. */
+/* A reply has at most 100 rows per ranking, so a linear search finds the row to add to. */
 #include "cli/rankings.h"
 
 #include <stdlib.h>
@@ -30,8 +30,14 @@ void rankings_fini(struct rankings *r)
     }
 }
 
-static void append_row(struct rankings_list *list, const char *key, int64_t count)
+static void add_count(struct rankings_list *list, const char *key, int64_t count)
 {
+    for (size_t i = 0; i < list->n; i++) {
+        if (strcmp(list->rows[i].key, key) == 0) {
+            list->rows[i].count += count;
+            return;
+        }
+    }
     list->rows = xcheck(array_reserve(list->rows, sizeof(*list->rows), list->n, &list->cap, 128));
     list->rows[list->n++] = (struct rankings_row){.key = xstrdup(key), .count = count};
 }
@@ -44,15 +50,9 @@ void rankings_add(struct rankings *r, const struct reply *reply)
         const struct reply *rows = reply_field_list(reply, kinds[kind].field);
         for (size_t i = 0; i < rows->n; i++) {
             const char *key = reply_field_text(&rows->items[i], kinds[kind].key, "");
-            append_row(&r->lists[kind], key, reply_field_number(&rows->items[i], "count", 0));
+            add_count(&r->lists[kind], key, reply_field_number(&rows->items[i], "count", 0));
         }
     }
-}
-
-static int compare_keys(const void *a, const void *b)
-{
-    const struct rankings_row *x = a, *y = b;
-    return strcmp(x->key, y->key);
 }
 
 /* Orders by descending count, and then by key. */
@@ -60,24 +60,8 @@ static int compare_counts(const void *a, const void *b)
 {
     const struct rankings_row *x = a, *y = b;
     if (x->count == y->count)
-        return compare_keys(x, y);
+        return strcmp(x->key, y->key);
     return x->count > y->count ? -1 : 1;
-}
-
-/* Replaces each run of rows with the same key by one row with their sum. */
-static void merge_neighbors(struct rankings_list *list)
-{
-    size_t n_merged = 0;
-    for (size_t i = 0; i < list->n; i++) {
-        struct rankings_row row = list->rows[i];
-        if (n_merged > 0 && compare_keys(&list->rows[n_merged - 1], &row) == 0) {
-            list->rows[n_merged - 1].count += row.count;
-            free(row.key);
-        } else {
-            list->rows[n_merged++] = row;
-        }
-    }
-    list->n = n_merged;
 }
 
 void rankings_finish(struct rankings *r, size_t n_rows)
@@ -86,8 +70,6 @@ void rankings_finish(struct rankings *r, size_t n_rows)
         struct rankings_list *list = &r->lists[kind];
         if (list->n == 0)
             continue;
-        qsort(list->rows, list->n, sizeof(*list->rows), compare_keys);
-        merge_neighbors(list);
         qsort(list->rows, list->n, sizeof(*list->rows), compare_counts);
         truncate_list(list, n_rows);
     }

@@ -23,9 +23,9 @@ struct rankings {
 };
 
 void rankings_fini(struct rankings *r);
-/* Adds a reply's totals and copies its rows, without merging them. Ignores REPLY_NULL. */
+/* Adds a reply's totals and rows. Ignores REPLY_NULL. */
 void rankings_add(struct rankings *r, const struct reply *reply);
-/* Merges the rows with the same key, sorts them by count, and keeps the first `n_rows`. Call it before writing. */
+/* Sorts the rows by count, and keeps the first `n_rows`. Call it before writing. */
 void rankings_finish(struct rankings *r, size_t n_rows);
 /* Appends the number of queries and a table for each ranking. Call rankings_finish first. */
 void rankings_write_text(const struct rankings *r, struct buf *out);

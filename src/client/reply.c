@@ -11,6 +11,7 @@
 #include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
+#include "base/text/number.h"
 #include "base/xalloc.h"
 
 #define LINE_MAX_BYTES  65536 /* length limit for a simple string or an error */
@@ -81,7 +82,7 @@ static int read_simple(struct reply_source *s, struct reply *out, enum reply_typ
     return 0;
 }
 
-/* Reads a line with a decimal integer. Returns 0, ERR_FORMAT or a read error. A magnitude slightly above INT64_MAX is
+/* Reads a line with a decimal integer. Returns 0, ERR_FORMAT or a read error. A magnitude above INT64_MAX is
  * clamped to it. */
 static int read_number(struct reply_source *s, int64_t *out, struct err *e)
 {
@@ -92,14 +93,9 @@ static int read_number(struct reply_source *s, int64_t *out, struct err *e)
         return rc;
     bool is_negative = line[0] == '-';
     size_t first_digit = is_negative ? 1 : 0;
-    uint64_t magnitude = 0;
-    if (first_digit == len)
+    uint64_t magnitude;
+    if (!number_parse_bytes(line + first_digit, len - first_digit, 0, UINT64_MAX, &magnitude))
         return format_error(e);
-    for (size_t i = first_digit; i < len; i++) {
-        if (line[i] < '0' || line[i] > '9' || magnitude > INT64_MAX / 10)
-            return format_error(e);
-        magnitude = magnitude * 10 + (uint64_t)(line[i] - '0');
-    }
     *out = (int64_t)MIN(magnitude, INT64_MAX);
     if (is_negative)
         *out = -*out;
@@ -283,6 +279,25 @@ bool reply_is_error(const struct reply *r, const char *code)
 bool reply_is_unavailable(const struct reply *r)
 {
     return reply_is_error(r, "UNAVAILABLE");
+}
+
+int reply_to_error(const struct reply *r, struct err *e)
+{
+    return err_set(e, reply_is_error(r, "NOAUTH") ? ERR_NOAUTH : ERR_UNAVAILABLE, "%s", r->text);
+}
+
+int reply_expect(struct reply *r, enum reply_type type, const char *command, struct err *e)
+{
+    if (r->type == type)
+        return 0;
+    int rc;
+    if (r->type == REPLY_ERROR)
+        rc = reply_to_error(r, e);
+    else
+        rc = err_set(e, ERR_FORMAT, "invalid reply to %s: expected a %s", command,
+                     type == REPLY_LIST ? "list" : "string");
+    reply_fini(r);
+    return rc;
 }
 
 const char *reply_text(const struct reply *r, const char *fallback)

@@ -50,6 +50,11 @@ bool reply_is_error(const struct reply *r, const char *code);
 /* Returns true for an UNAVAILABLE error. It is temporary, and another cluster node may be able to serve the request. */
 bool reply_is_unavailable(const struct reply *r);
 
+/* Converts an error reply to ERR_NOAUTH or else ERR_UNAVAILABLE, with the server's message. */
+int reply_to_error(const struct reply *r, struct err *e);
+/* Returns 0 if the reply to `command` has the type, which is REPLY_LIST or REPLY_TEXT. Otherwise frees it, and returns
+ * the result of reply_to_error or ERR_FORMAT. */
+int reply_expect(struct reply *r, enum reply_type type, const char *command, struct err *e) MUST_CHECK;
 const char *reply_text(const struct reply *r, const char *fallback); /* `fallback` unless `r` is a string */
 /* Returns the value of a field in a map, or NULL if `map` is not a list or lacks the field. */
 const struct reply *reply_field(const struct reply *map, const char *name);

@@ -108,16 +108,12 @@ int server_info_read(struct client *c, struct server_info *out, struct err *e)
 {
     struct reply r;
     int rc = client_call(c, (const char *const[]){"INFO"}, 1, &r, e);
+    if (rc == 0)
+        rc = reply_expect(&r, REPLY_TEXT, "INFO", e);
     if (rc != 0)
         return rc;
-    if (r.type == REPLY_TEXT) {
-        server_info_field(r.text, "registry_id", out->registry_id, sizeof(out->registry_id));
-        out->instances = server_info_number(r.text, "instances");
-    } else if (r.type == REPLY_ERROR) {
-        rc = err_set(e, reply_is_error(&r, "NOAUTH") ? ERR_NOAUTH : ERR_UNAVAILABLE, "%s", r.text);
-    } else {
-        rc = err_set(e, ERR_FORMAT, "invalid reply to INFO: expected a string");
-    }
+    server_info_field(r.text, "registry_id", out->registry_id, sizeof(out->registry_id));
+    out->instances = server_info_number(r.text, "instances");
     reply_fini(&r);
-    return rc;
+    return 0;
 }

@@ -6,7 +6,6 @@
 #include "base/duration.h"
 #include "cli/cmd/table.h"
 #include "cli/input/service.h"
-#include "cli/json.h"
 #include "client/cmdline/screen.h"
 
 static void write_table(const struct reply *alerts, struct buf *out)
@@ -31,23 +30,6 @@ static void write_table(const struct reply *alerts, struct buf *out)
     screen_table_end(&t, out);
     if (has_gone)
         buf_puts(out, "\ngone: no longer registered; if it will not return, run `rollcall alerts dismiss SERVICE`\n");
-}
-
-static int list_alerts(struct cli *cli, const char *service)
-{
-    struct reply alerts;
-    struct buf out = {0};
-    int status = cli_request(cli, (const char *const[]){"ALERTS", "LIST", service}, 3, REPLY_LIST, &alerts);
-    if (status != CLI_OK)
-        return status;
-    if (cli->is_json)
-        json_list(&out, &alerts);
-    else if (alerts.n == 0)
-        fprintf(stderr, "no active alerts\n");
-    else
-        write_table(&alerts, &out);
-    reply_fini(&alerts);
-    return cli_print(&out);
 }
 
 static int dismiss_alerts(struct cli *cli, const char *service, const char *instance)
@@ -86,5 +68,5 @@ int cli_cmd_alerts(struct cli *cli, struct args *a)
     }
     if (is_dismissal)
         return dismiss_alerts(cli, service, a->n_operands == 3 ? a->operands[2] : "*");
-    return list_alerts(cli, service);
+    return cli_print_list(cli, (const char *const[]){"ALERTS", "LIST", service}, 3, "no active alerts", write_table);
 }

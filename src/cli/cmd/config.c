@@ -5,7 +5,6 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "base/array.h"
 #include "base/io/clock.h"
 #include "base/minmax.h"
 #include "cli/cmd/table.h"
@@ -35,12 +34,7 @@ static void write_sources(const struct reply *options, struct buf *out)
 {
     static const char *const headers[] = {"SECTION", "OPTION", "VALUE", "SOURCE", "OVERRIDES", "AUTHOR", NULL};
     static const char *const fields[] = {"section", "key", "value", "source", "overrides", "author"};
-    struct screen_table t;
-    screen_table_begin(&t, headers, false);
-    for (size_t i = 0; i < options->n; i++)
-        for (size_t k = 0; k < ARRAY_LEN(fields); k++)
-            screen_cell(&t, reply_field_text(&options->items[i], fields[k], "-"));
-    screen_table_end(&t, out);
+    cli_write_fields(options, headers, fields, out);
 }
 
 /* Prints to stderr what a reader of the settings should know, so that stdout stays a file that can be applied. */

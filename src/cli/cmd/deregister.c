@@ -21,14 +21,7 @@ static bool dismiss_alert(const struct cli *cli, const struct instance_operand *
     const char *const argv[] = {"ALERTS", "DISMISS", instance->service, subject};
     if (strcmp(subject, "*") == 0)
         return false;
-    struct client c;
-    client_init(&c, &cli->client);
-    int rc = client_open(&c, &e);
-    if (rc == 0)
-        rc = client_call(&c, argv, 4, &r, &e);
-    client_close(&c);
-    if (rc != 0)
-        return false;
+    (void)cli_ask(&cli->client, argv, 4, &r, &e);
     bool is_dismissed = r.type == REPLY_NUMBER && r.number != 0;
     reply_fini(&r);
     return is_dismissed;

@@ -98,16 +98,15 @@ static int drain_self(struct cli *cli, const struct drain_request *request, stru
     char host[1 + CLIENT_ADDRESS_MAX] = "@";
     const char *const argv[] = {"HOST", host, request->is_off ? "OFF" : "DRAIN", request->reason};
     struct client c;
-    struct err e;
-    client_init(&c, &cli->client);
-    if (client_open(&c, &e) != 0)
-        return cli_fail_err(&e);
+    int status = cli_open(cli, &c);
+    if (status != CLI_OK)
+        return status;
     client_local_address(&c, host + 1);
     bool is_known = client_may_use(&c, FEATURE_OWN_HOST);
     client_close(&c);
     if (!is_known)
         return cli_fail(CLI_REFUSED, "--self needs release 1.1 on all servers");
-    int status = cli_request(cli, argv, request->reason != NULL ? 4 : 3, REPLY_NUMBER, out);
+    status = cli_request(cli, argv, request->reason != NULL ? 4 : 3, REPLY_NUMBER, out);
     if (status == CLI_OK && out->number == 0)
         cli_fail(CLI_OK, "warning: this host %s with this token",
                  request->is_off ? "was not drained" : "has no instances");

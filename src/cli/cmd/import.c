@@ -66,11 +66,10 @@ static int print_result(const struct registrar *r, bool is_dry_run)
 static int import_file(struct registrar *r)
 {
     struct client c;
-    struct err e = {.code = 0};
-    client_init(&c, &r->cli->client);
-    if (client_open(&c, &e) != 0)
-        return cli_fail_err(&e);
-    int status = registrar_run(r, &c);
+    int status = cli_open(r->cli, &c);
+    if (status != CLI_OK)
+        return status;
+    status = registrar_run(r, &c);
     client_close(&c);
     int print_status = print_result(r, false);
     return status != CLI_OK ? status : print_status;

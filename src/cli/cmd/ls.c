@@ -422,36 +422,18 @@ static void write_instances(const struct cli *cli, const struct ls_request *requ
 
 /* ── hosts and overrides ── */
 
-/* Writes a table with one column for each of `fields`, which are numbers or strings. A missing one is shown as "-". */
-static void write_fields(const struct reply *list, const char *const *headers, const char *const *fields,
-                         struct buf *out)
-{
-    struct screen_table t;
-    screen_table_begin(&t, headers, screen_has_color());
-    for (size_t i = 0; i < list->n; i++) {
-        for (size_t column = 0; column < t.n_columns; column++) {
-            const struct reply *value = reply_field(&list->items[i], fields[column]);
-            if (value != NULL && value->type == REPLY_NUMBER)
-                screen_cell_number(&t, value->number);
-            else
-                screen_cell(&t, reply_text(value, "-"));
-        }
-    }
-    screen_table_end(&t, out);
-}
-
 static void write_host(const struct reply *instances, struct buf *out)
 {
     static const char *const headers[] = {"SERVICE", "ID", "ADDRESS", "PORT", "STATE", "REASON", NULL};
     static const char *const fields[] = {"service", "id", "address", "port", "state", "host_drain"};
-    write_fields(instances, headers, fields, out);
+    cli_write_fields(instances, headers, fields, out);
 }
 
 static void write_overrides(const struct reply *overrides, struct buf *out)
 {
     static const char *const headers[] = {"SERVICE", "ID", "WEIGHT", "PRIORITY", "ANSWER", "HOST", "REASON", NULL};
     static const char *const fields[] = {"service", "id", "weight", "priority", "answer", "host", "reason"};
-    write_fields(overrides, headers, fields, out);
+    cli_write_fields(overrides, headers, fields, out);
 }
 
 /* ── command ── */

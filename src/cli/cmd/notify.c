@@ -2,7 +2,6 @@
 #include <string.h>
 
 #include "cli/cmd/table.h"
-#include "cli/json.h"
 #include "client/cmdline/screen.h"
 
 #define TEST_TIMEOUT_MS 125000 /* reply timeout; longer than the server's delivery timeout */
@@ -97,33 +96,15 @@ static void write_table(const struct reply *list, struct buf *out)
     screen_table_end(&t, out);
 }
 
-/* Prints the server's notifiers with their delivery counters. Returns the exit status. */
-static int list(struct cli *cli)
-{
-    struct reply r;
-    struct buf out = {0};
-    const char *const argv[] = {"NOTIFY"};
-    int status = cli_request(cli, argv, 1, REPLY_LIST, &r);
-    if (status != CLI_OK)
-        return status;
-    if (cli->is_json)
-        json_list(&out, &r);
-    else if (r.n == 0)
-        fprintf(stderr, "no notifiers are configured; add a [notify NAME] section to rollcalld.conf\n");
-    else
-        write_table(&r, &out);
-    status = cli_print(&out);
-    reply_fini(&r);
-    return status;
-}
-
 int cli_cmd_notify(struct cli *cli, struct args *a)
 {
     int status = cli_check_operands(cli, a, 0, 2);
     if (status != CLI_OK)
         return status;
     if (a->n_operands == 0)
-        return list(cli);
+        return cli_print_list(cli, (const char *const[]){"NOTIFY"}, 1,
+                              "no notifiers are configured; add a [notify NAME] section to rollcalld.conf",
+                              write_table);
     if (strcmp(a->operands[0], "test") != 0 || a->n_operands != 2)
         return cli_usage(cli, "expected \"test NAME\" or no arguments");
     cli_connect_as_operator(cli);

@@ -290,16 +290,15 @@ static int restore_private(struct restore *r, struct client *c)
 static int restore(struct restore *r)
 {
     struct client c;
-    struct err e = {.code = 0};
     if (r->registrar.file.backup.registry[0] == '\0')
         return cli_fail(CLI_REFUSED,
                         "%s was not created by `rollcall backup`; use `rollcall import` to register its instances",
                         r->registrar.label);
     cli_connect_as_operator(r->registrar.cli);
-    client_init(&c, &r->registrar.cli->client);
-    if (client_open(&c, &e) != 0)
-        return cli_fail_err(&e);
-    int status = compare_with_registry(r, &c);
+    int status = cli_open(r->registrar.cli, &c);
+    if (status != CLI_OK)
+        return status;
+    status = compare_with_registry(r, &c);
     if (status == CLI_OK)
         status = restore_private(r, &c);
     if (status == CLI_OK && !r->is_dry_run)

@@ -6,7 +6,6 @@
 #include "base/duration.h"
 #include "cli/cmd/table.h"
 #include "cli/input/service.h"
-#include "cli/json.h"
 #include "client/cmdline/screen.h"
 
 enum { KEY_NOTE = 1 };
@@ -32,23 +31,6 @@ static void write_table(const struct reply *silences, struct buf *out)
         screen_cell(&t, reply_field_text(silence, "note", ""));
     }
     screen_table_end(&t, out);
-}
-
-static int list_silences(struct cli *cli)
-{
-    struct reply silences;
-    struct buf out = {0};
-    int status = cli_request(cli, (const char *const[]){"SILENCE"}, 1, REPLY_LIST, &silences);
-    if (status != CLI_OK)
-        return status;
-    if (cli->is_json)
-        json_list(&out, &silences);
-    else if (silences.n == 0)
-        fprintf(stderr, "no active silences\n");
-    else
-        write_table(&silences, &out);
-    reply_fini(&silences);
-    return cli_print(&out);
 }
 
 /* Asks the server for the service's instances, and warns if there are none, because a misspelled name would silence
@@ -77,7 +59,7 @@ int cli_cmd_silence(struct cli *cli, struct args *a)
     if (status != CLI_OK)
         return status;
     if (a->n_operands == 0)
-        return list_silences(cli);
+        return cli_print_list(cli, (const char *const[]){"SILENCE"}, 1, "no active silences", write_table);
     if (a->n_operands == 1)
         return cli_usage(cli, "missing duration");
     status = service_operand_shorten(cli, a->operands[0]);

@@ -163,32 +163,17 @@ const char *doctor_service_label(const struct doctor *d, char buffer[DOCTOR_NAME
     return dot != NULL ? dot + 1 : buffer;
 }
 
-/* Sends LIST for the service of d->service on a connection of its own. Returns 0 with the reply, which the caller
- * frees, or an error of the client. */
-static int list_instances(const struct doctor *d, struct reply *out)
-{
-    char name[DOCTOR_NAME_MAX];
-    const char *argv[3];
-    size_t argc = client_list_request(doctor_service_label(d, name), argv);
-    struct client c;
-    client_init(&c, &d->cli->client);
-    int rc = client_open(&c, NULL);
-    if (rc == 0)
-        rc = client_call(&c, argv, argc, out, NULL);
-    client_close(&c);
-    return rc;
-}
-
 /* Appends the addresses of all served instances to `expected`, one per line, if LIST is available. An intermediate
  * resolver may be in another region and therefore receive different instances than this host does. */
 static void add_served(const struct doctor *d, struct buf *expected)
 {
     if (d->info.len == 0)
         return; /* only DNS is available, as with --dns */
+    char name[DOCTOR_NAME_MAX];
+    const char *argv[3];
     struct reply list;
-    if (list_instances(d, &list) != 0)
-        return;
-    for (size_t i = 0; list.type == REPLY_LIST && i < list.n; i++) {
+    (void)cli_ask(&d->cli->client, argv, client_list_request(doctor_service_label(d, name), argv), &list, NULL);
+    for (size_t i = 0; i < list.n; i++) {
         const struct reply *instance = &list.items[i];
         if (!reply_field_is_true(instance, "served"))
             continue;

@@ -151,16 +151,13 @@ static int fetch_info(struct client *c, struct buf *out, struct err *e)
         return rc;
     struct reply r;
     rc = client_call(c, (const char *const[]){"INFO"}, 1, &r, e);
+    if (rc == 0)
+        rc = reply_expect(&r, REPLY_TEXT, "INFO", e);
     if (rc != 0)
         return rc;
-    if (r.type == REPLY_TEXT)
-        buf_puts(out, r.text);
-    else if (r.type == REPLY_ERROR)
-        rc = err_set(e, ERR_UNAVAILABLE, "%s", r.text);
-    else
-        rc = err_set(e, ERR_UNAVAILABLE, "the server is not rollcalld");
+    buf_puts(out, r.text);
     reply_fini(&r);
-    return rc;
+    return 0;
 }
 
 int doctor_find_server(struct doctor *d, struct err *e)
@@ -174,10 +171,10 @@ int doctor_find_server(struct doctor *d, struct err *e)
         is_connected = rc == 0;
     }
     choose_domain(d);
-    if (is_connected)
+    if (is_connected) {
         choose_address(d, &c);
-    if (is_connected)
         choose_service(d, &c);
+    }
     if (d->requested_name != NULL)
         set_service(d, d->requested_name);
     client_close(&c);

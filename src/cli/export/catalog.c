@@ -35,11 +35,6 @@ struct catalog_scratch {
 static const struct spec_limits no_limits = {UINT16_MAX, UINT16_MAX, UINT16_MAX,
                                              UINT16_MAX, UINT32_MAX, .skips_targets = true};
 
-static const char *text_of(const struct reply *r)
-{
-    return r->type == REPLY_TEXT ? r->text : "";
-}
-
 static const char *number_text(int64_t n, char out[NUMBER_TEXT_MAX])
 {
     snprintf(out, NUMBER_TEXT_MAX, "%" PRId64, n);
@@ -77,7 +72,7 @@ static void collect_items(struct catalog_scratch *p, enum attribute_id id, const
     size_t n_items = MIN(list->n / width, ITEMS_MAX);
     for (size_t i = 0; i < n_items; i++) {
         const struct reply *item = &list->items[i * width];
-        attribute_add(&p->in, &lists, id, text_of(&item[0]), text_of(&item[width - 1]));
+        attribute_add(&p->in, &lists, id, reply_text(&item[0], ""), reply_text(&item[width - 1], ""));
     }
 }
 
@@ -124,7 +119,8 @@ static void collect_check_tags(struct catalog_scratch *p, const struct reply *li
     p->check_tags[0] = '\0';
     for (size_t i = 0; i < list->n; i++) {
         size_t len = strlen(p->check_tags);
-        snprintf(p->check_tags + len, sizeof(p->check_tags) - len, "%s%s", i > 0 ? "," : "", text_of(&list->items[i]));
+        snprintf(p->check_tags + len, sizeof(p->check_tags) - len, "%s%s", i > 0 ? "," : "",
+                 reply_text(&list->items[i], ""));
     }
 }
 
@@ -134,7 +130,7 @@ static const char *nth_address(const struct reply *list, bool wants_ipv6, unsign
     if (list->type != REPLY_LIST)
         return "";
     for (size_t i = 0; i < list->n; i++) {
-        const char *address = text_of(&list->items[i]);
+        const char *address = reply_text(&list->items[i], "");
         bool is_ipv6 = strchr(address, ':') != NULL;
         if (is_ipv6 != wants_ipv6)
             continue;
@@ -201,7 +197,7 @@ static uint8_t parse_record_types(const struct reply *types)
     uint8_t flags = 0;
     for (size_t i = 0; types->type == REPLY_LIST && i < types->n; i++)
         for (unsigned bit = 0; listed_record_names[bit] != NULL; bit++)
-            if (strcmp(text_of(&types->items[i]), listed_record_names[bit]) == 0)
+            if (strcmp(reply_text(&types->items[i], ""), listed_record_names[bit]) == 0)
                 flags |= (uint8_t)(1U << bit);
     return flags;
 }
@@ -282,13 +278,6 @@ static int compare_ids(const void *a, const void *b)
     return (int)x->ordinal - (int)y->ordinal;
 }
 
-int catalog_reply_error(const struct reply *r, struct err *e)
-{
-    if (reply_is_error(r, "NOAUTH"))
-        return err_set(e, ERR_NOAUTH, "%s", r->text);
-    return err_set(e, ERR_UNAVAILABLE, "%s", r->text);
-}
-
 /* Receives the header of a LIST reply, and sets *n to the number of items that follow. */
 static int receive_list_head(struct client *c, size_t *n, struct err *e)
 {
@@ -296,12 +285,7 @@ static int receive_list_head(struct client *c, size_t *n, struct err *e)
     int rc = client_receive_head(c, &r, n, e);
     if (rc != 0)
         return rc;
-    if (r.type == REPLY_ERROR)
-        rc = catalog_reply_error(&r, e);
-    else if (r.type != REPLY_LIST)
-        rc = err_set(e, ERR_FORMAT, "invalid reply to LIST: expected a list");
-    reply_fini(&r);
-    return rc;
+    return reply_expect(&r, REPLY_LIST, "LIST", e); /* The head of a list owns nothing. */
 }
 
 /* Returns false if the instance lacks the tag. Otherwise gives it the records of the tag's name in the service's name,

@@ -61,9 +61,6 @@ struct catalog_reader {
 int catalog_read(struct client *c, const char *const *names, size_t n_names, const struct catalog_reader *reader,
                  struct err *e) MUST_CHECK;
 
-/* Copies the message of a REPLY_ERROR to `e`. Returns ERR_NOAUTH or ERR_UNAVAILABLE. */
-int catalog_reply_error(const struct reply *r, struct err *e) MUST_CHECK;
-
 /* Parses one instance of a LIST reply; see catalog_reader for `resolves_hosts`, and catalog_instance for
  * `ordinal`. Returns 0, or ERR_FORMAT for an invalid instance. */
 int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal, struct catalog_instance *out,

@@ -73,7 +73,7 @@ static int parse_info(struct export_watcher *watcher, const struct reply *r, cha
                       struct err *e)
 {
     if (r->type == REPLY_ERROR)
-        return catalog_reply_error(r, e);
+        return reply_to_error(r, e);
     if (r->type != REPLY_TEXT || !server_info_field(r->text, "revision", revision, REVISION_TEXT_MAX))
         return err_set(e, ERR_FORMAT, "invalid reply to INFO: missing revision; check that the server is rollcalld");
     update_counters(watcher, r->text);

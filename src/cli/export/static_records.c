@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
-#include "cli/export/catalog.h"
 #include "dns/name.h"
 
 /* Formats a key of at most `len` characters after the prefix. Names that differ only in '_' and '-' have the same. */
@@ -53,7 +53,7 @@ static int read_page(struct client *c, const char *domain, int64_t *cursor, stru
     if (rc != 0)
         return rc;
     if (reply_is_unavailable(&r) || reply_is_error(&r, "NOAUTH"))
-        rc = catalog_reply_error(&r, e);
+        rc = reply_to_error(&r, e);
     else if (r.type == REPLY_ERROR)
         rc = err_set(e, ERR_NOTFOUND, "%s", r.text);
     *cursor = reply_field_number(&r, "cursor", 0);
@@ -69,11 +69,6 @@ static int read_page(struct client *c, const char *domain, int64_t *cursor, stru
     return rc;
 }
 
-static int compare_keys(const void *a, const void *b)
-{
-    return strcmp(*(char *const *)a, *(char *const *)b);
-}
-
 int static_records_read(struct client *c, const char *domain, struct static_records *out, struct err *e)
 {
     int64_t cursor = 0;
@@ -84,7 +79,7 @@ int static_records_read(struct client *c, const char *domain, struct static_reco
     xbuf_check(&out->text);
     xbuf_check(&out->apex_ns);
     if (out->n_keys > 0)
-        qsort(out->keys, out->n_keys, sizeof(*out->keys), compare_keys);
+        qsort(out->keys, out->n_keys, sizeof(*out->keys), cstr_compare_items);
     return rc;
 }
 
@@ -104,7 +99,7 @@ bool static_records_hide(const struct static_records *r, const char *name)
     if (r->n_keys == 0)
         return false;
     for (const char *at = key_of("", name, strlen(name), key); at != NULL; at = strchr(at + 1, '.'))
-        if (bsearch(&at, r->keys, r->n_keys, sizeof(*r->keys), compare_keys) != NULL)
+        if (bsearch(&at, r->keys, r->n_keys, sizeof(*r->keys), cstr_compare_items) != NULL)
             return true;
     return false;
 }

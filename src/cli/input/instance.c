@@ -118,14 +118,11 @@ static int search_all_services(struct cli *cli, struct instance_query *s)
     const char *argv[3];
     struct reply services, instances;
     struct client c;
-    struct err e = {.code = 0};
     int status = cli_request(cli, argv, client_list_request(NULL, argv), REPLY_LIST, &services);
     if (status != CLI_OK)
         return status;
     reply_trim_padding(&services);
-    client_init(&c, &cli->client);
-    if (client_open(&c, &e) != 0)
-        status = cli_fail_err(&e);
+    status = cli_open(cli, &c);
     for (size_t i = 0; i < services.n && status == CLI_OK; i++) {
         const char *service = reply_field_text(&services.items[i], "name", "");
         status = cli_call(&c, argv, client_list_request(service, argv), &instances);

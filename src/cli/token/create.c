@@ -40,20 +40,6 @@ int token_confirm(const struct token_args *args)
     return cli_fail(CLI_REFUSED, "nothing has changed; --yes skips this question");
 }
 
-/* Sends one request on a new connection. Returns 0 with a reply, which may be an error reply, or the client's error. */
-static int call(const struct client_options *options, const char *const *argv, size_t n, struct reply *out,
-                struct err *e)
-{
-    struct client c;
-    *out = (struct reply){.type = REPLY_NULL};
-    client_init(&c, options);
-    int rc = client_open(&c, e);
-    if (rc == 0)
-        rc = client_call(&c, argv, n, out, e);
-    client_close(&c);
-    return rc;
-}
-
 /* ── the first token ── */
 
 /* Returns the options with which root creates a first token: no credential, and the default Unix socket in place of the
@@ -123,7 +109,7 @@ static int fail_reply(const struct reply *error)
 
 static int read_state(const struct client_options *options, struct reply *out, struct err *e)
 {
-    return call(options, (const char *const[]){"TOKEN", "CLIENTS"}, 2, out, e);
+    return cli_ask(options, (const char *const[]){"TOKEN", "CLIENTS"}, 2, out, e);
 }
 
 /* Returns whether the result of read_state is a refusal that an operator on the Unix socket might not get. */
@@ -161,8 +147,8 @@ static int choose_client(struct creation *c)
     if (reply_is_unavailable(&state))
         status = fail_reply(&state); /* The server may be open, so it must not get the request unconfirmed. */
     c->is_first = state.type == REPLY_LIST && !reply_field_is_true(&state, "has_tokens");
-    c->equips_host =
-        c->is_first && geteuid() == 0 && client_uses_own_server(&c->client) && access(ROLLCALL_CONFIG_DIR, W_OK) == 0;
+    bool may_write_local_tokens = geteuid() == 0 && access(ROLLCALL_CONFIG_DIR, W_OK) == 0;
+    c->equips_host = c->is_first && may_write_local_tokens && client_uses_own_server(&c->client);
     if (c->is_first && (c->is_admin || c->equips_host))
         status = confirm_closing(c, &state);
     reply_fini(&state);
@@ -195,14 +181,13 @@ static int print_secret(const struct creation *c)
 static int send_request(const struct creation *c, struct reply *out, bool *is_in_doubt, struct err *e)
 {
     char hash[TOKEN_HASH_LEN + 1];
-    *out = (struct reply){.type = REPLY_NULL};
     if (!access_hash(c->secret, hash))
         exit_out_of_memory();
     const char *const argv[] = {"TOKEN", c->args->replaces ? "REPLACE" : "CREATE", c->args->name, hash,
                                 c->args->rights};
     struct backoff backoff = backoff_new();
     for (;;) {
-        int rc = call(&c->client, argv, ARRAY_LEN(argv), out, e);
+        int rc = cli_ask(&c->client, argv, ARRAY_LEN(argv), out, e);
         bool is_temporary = rc == ERR_IO || rc == ERR_UNAVAILABLE || reply_is_unavailable(out);
         *is_in_doubt |= is_temporary;
         if (!is_temporary || backoff_is_exhausted(&backoff))

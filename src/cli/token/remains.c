@@ -42,9 +42,7 @@ static size_t undo_request(const struct reply *item, const char *argv[4])
 static int undo_all(struct cli *cli, const struct reply *items)
 {
     struct client c;
-    struct err e;
-    client_init(&c, &cli->client);
-    int status = client_open(&c, &e) == 0 ? CLI_OK : cli_fail_err(&e);
+    int status = cli_open(cli, &c);
     for (size_t i = 0; i < items->n && status == CLI_OK; i++) {
         const char *argv[4];
         struct reply reply;

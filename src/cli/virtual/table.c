@@ -12,8 +12,8 @@
 #include "base/text/number.h"
 #include "base/xalloc.h"
 #include "cli/cli.h"
-#include "cli/export/catalog.h"
 #include "cli/virtual/reach.h"
+#include "model/spec/spec.h"
 #include "platform/net/socket_address.h"
 
 #define HOLD_MS          30000
@@ -340,17 +340,13 @@ static int fetch(struct virtual_table *t, struct client *c, const char *service,
 {
     struct reply r;
     int rc = client_call(c, (const char *const[]){"VIRTUAL", service}, service != NULL ? 2 : 1, &r, e);
+    if (rc == 0)
+        rc = reply_expect(&r, REPLY_LIST, "VIRTUAL", e);
     if (rc != 0)
         return rc;
-    if (r.type == REPLY_ERROR) {
-        rc = catalog_reply_error(&r, e);
-    } else if (r.type != REPLY_LIST) {
-        rc = err_set(e, ERR_FORMAT, "invalid reply to VIRTUAL: expected a list");
-    } else {
-        reply_trim_padding(&r);
-        for (size_t i = 0; rc == 0 && i < r.n; i++)
-            rc = merge_item(t, &r.items[i], e);
-    }
+    reply_trim_padding(&r);
+    for (size_t i = 0; rc == 0 && i < r.n; i++)
+        rc = merge_item(t, &r.items[i], e);
     reply_fini(&r);
     return rc;
 }
