@@ -4,42 +4,32 @@
 #include "cli/cluster_status.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
 #include "base/text/ascii.h"
-#include "base/text/cstr.h"
 #include "base/text/number.h"
-#include "base/xalloc.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
 #include "cluster/cluster.h"
 
 #define MEGABYTE           (1024 * 1024)
 #define INTEGER_DIGITS_MAX 17
+#define MEMBER_MAX         1024
+#define WARNING_MAX        (2 * INFO_ITEM_TEXT_MAX + 200)
 
 /* ── reading ── */
 
-void cluster_summary_init(struct cluster_summary *f)
+static bool read_member(const char *info, unsigned index, char out[MEMBER_MAX])
 {
-    *f = (struct cluster_summary){.quota = -1, .compact_s = -1};
+    return server_info_row(info, "member", index, out, MEMBER_MAX);
 }
 
-void cluster_summary_fini(struct cluster_summary *f)
+/* Returns how much of etcd's quota the member uses, or 0 if that is unknown. */
+static long long quota_percent(const char *info, const char *member)
 {
-    for (size_t i = 0; i < f->n_members; i++)
-        free(f->members[i]);
-    free(f->members);
-}
-
-/* Inserts a copy of `value`, keeping the members sorted by their first field, the name. */
-static void add_member(struct cluster_summary *f, const char *value)
-{
-    f->members = xrealloc(f->members, (f->n_members + 1) * sizeof(*f->members));
-    size_t at = f->n_members++;
-    for (; at > 0 && strcmp(f->members[at - 1], value) > 0; at--)
-        f->members[at] = f->members[at - 1];
-    f->members[at] = xstrdup(value);
+    long long quota = (long long)server_info_number(info, "etcd_quota");
+    return quota > 0 ? info_item_number(member, "db_bytes") * 100 / quota : 0;
 }
 
 /* Returns true if `name` is `kind` followed by a number, such as "node12". */
@@ -48,44 +38,20 @@ static bool is_item(const char *name, const char *kind)
     return ascii_has_prefix(name, kind) && number_is_digits(name + strlen(kind));
 }
 
-bool cluster_summary_add(struct cluster_summary *f, const char *name, const char *value)
+bool cluster_field_is_listed(const char *name)
 {
-    if (is_item(name, "node")) /* The reply to NODES replaces these lines. */
-        return true;
-    if (is_item(name, "member")) {
-        add_member(f, value);
-        return true;
-    }
-    if (strcmp(name, "etcd_quota") == 0)
-        f->quota = (long long)number_at_start(value);
-    else if (strcmp(name, "compact_seconds") == 0)
-        f->compact_s = (long long)number_at_start(value);
-    else if (strcmp(name, "compaction_failing") == 0)
-        CSTR_COPY(f->compaction_error, value);
-    else if (strcmp(name, "relay") == 0)
-        CSTR_COPY(f->relay, value);
-    else if (strcmp(name, "partition") == 0)
-        CSTR_COPY(f->partition, value);
-    return strcmp(name, "nodes") == 0 || strcmp(name, "members") == 0; /* the lengths of the lists */
-}
-
-void cluster_summary_parse(struct cluster_summary *f, char *text)
-{
-    struct info_line line;
-    while (server_info_next(&text, &line))
-        if (line.value != NULL)
-            cluster_summary_add(f, line.name, line.value);
+    return is_item(name, "node") || is_item(name, "member") || strcmp(name, "nodes") == 0 ||
+           strcmp(name, "members") == 0;
 }
 
 /* ── warnings ── */
 
 /* Calls `callback` with at most one warning about an etcd member: it is not responding, has exceeded its quota, or is
  * close to it. */
-static void warn_member(const struct cluster_summary *f, const char *member,
-                        void (*callback)(void *arg, const char *text), void *arg)
+static void warn_member(const char *info, const char *member, cluster_warning_fn *callback, void *arg)
 {
-    char name[INFO_ITEM_TEXT_MAX], failing[INFO_ITEM_TEXT_MAX], text[2 * INFO_ITEM_TEXT_MAX + 200];
-    long long used = info_item_number(member, "db_bytes");
+    char name[INFO_ITEM_TEXT_MAX], failing[INFO_ITEM_TEXT_MAX], text[WARNING_MAX];
+    long long percent = quota_percent(info, member);
     info_item_text(member, "endpoint", name);
     if (info_item_text(member, "failing", failing)[0] != '\0')
         snprintf(text, sizeof(text), "etcd %s is not responding (run `systemctl start etcd` on its host): %s", name,
@@ -95,53 +61,48 @@ static void warn_member(const struct cluster_summary *f, const char *member,
                  "etcd %s has exceeded its quota and rejects writes; compact it, then run `etcdctl defrag` and "
                  "`etcdctl alarm disarm`",
                  name);
-    else if (f->quota > 0 && used * 100 >= f->quota * CLUSTER_QUOTA_WARN_PERCENT)
+    else if (percent >= CLUSTER_QUOTA_WARN_PERCENT)
         snprintf(text, sizeof(text),
                  "etcd %s has used %lld %% of its quota and will reject writes at 100 %%; run `etcdctl defrag`", name,
-                 used * 100 / f->quota);
+                 percent);
     else
         return;
     callback(arg, text);
 }
 
-static bool has_restricted_member(const struct cluster_summary *f)
+void cluster_summary_warn(const char *info, cluster_warning_fn *callback, void *arg)
 {
-    for (size_t i = 0; i < f->n_members; i++)
-        if (info_item_number(f->members[i], "restricted") != 0)
-            return true;
-    return false;
-}
-
-void cluster_summary_warn(const struct cluster_summary *f, void (*callback)(void *arg, const char *text), void *arg)
-{
-    if (f->relay[0] != '\0') {
-        char text[INFO_ITEM_TEXT_MAX + 100];
-        snprintf(text, sizeof(text),
-                 "this node cannot use etcd; it rejects writes, and receives changes through the node %s", f->relay);
-        callback(arg, text);
+    /* Each of these fields reports a fault unless it is empty. Its value goes between the two texts. */
+    static const struct {
+        const char *field, *before, *after;
+    } faults[] = {
+        {"relay", "this node cannot use etcd; it rejects writes, and receives changes through the node ", ""},
+        {"partition", "network partition: ", "; check the firewalls and routes"},
+        {"compaction_failing", CLUSTER_COMPACTION_ADVICE ": ", ""},
+    };
+    char value[INFO_ITEM_TEXT_MAX], text[WARNING_MAX], member[MEMBER_MAX];
+    for (size_t i = 0; i < ARRAY_LEN(faults); i++) {
+        server_info_field(info, faults[i].field, value, sizeof(value));
+        snprintf(text, sizeof(text), "%s%s%s", faults[i].before, value, faults[i].after);
+        if (value[0] != '\0')
+            callback(arg, text);
     }
-    if (f->partition[0] != '\0') {
-        char text[INFO_ITEM_TEXT_MAX + 100];
-        snprintf(text, sizeof(text), "network partition: %s; check the firewalls and routes", f->partition);
-        callback(arg, text);
-    }
-    if (f->compact_s == 0)
+    server_info_field(info, "compact_seconds", value, sizeof(value));
+    if (strcmp(value, "0") == 0)
         callback(arg,
                  "etcd compaction is disabled ([etcd] compact = 0); the database will exceed its quota unless etcd "
                  "runs with --auto-compaction-retention");
-    if (f->compaction_error[0] != '\0') {
-        char text[sizeof(CLUSTER_COMPACTION_ADVICE) + sizeof(": ") + INFO_ITEM_TEXT_MAX];
-        snprintf(text, sizeof(text), "%s: %s", CLUSTER_COMPACTION_ADVICE, f->compaction_error);
-        callback(arg, text);
+    bool is_restricted = false;
+    for (unsigned i = 0; read_member(info, i, member); i++) {
+        warn_member(info, member, callback, arg);
+        is_restricted |= info_item_number(member, "restricted") != 0;
     }
-    if (has_restricted_member(f))
+    if (is_restricted)
         callback(arg, "etcd hides its size from [etcd] user, so there will be no warning before it is full; give that "
                       "user the role root");
-    for (size_t i = 0; i < f->n_members; i++)
-        warn_member(f, f->members[i], callback, arg);
 }
 
-static void warn_clock(const struct reply *node, void (*callback)(void *arg, const char *text), void *arg)
+static void warn_clock(const struct reply *node, cluster_warning_fn *callback, void *arg)
 {
     char text[INFO_ITEM_TEXT_MAX + 100];
     long long ahead_s = reply_field_number(node, "clock_ahead_seconds", 0);
@@ -154,7 +115,7 @@ static void warn_clock(const struct reply *node, void (*callback)(void *arg, con
     callback(arg, text);
 }
 
-void cluster_nodes_warn(const struct reply *nodes, void (*callback)(void *arg, const char *text), void *arg)
+void cluster_nodes_warn(const struct reply *nodes, cluster_warning_fn *callback, void *arg)
 {
     for (const struct reply *node = nodes->items; node != NULL && node < nodes->items + nodes->n; node++) {
         warn_clock(node, callback, arg);
@@ -211,7 +172,7 @@ static const char *member_state(const char *member)
 }
 
 /* Adds the cells SIZE, IN USE and QUOTA USED. */
-static void write_member_size(struct screen_table *t, const struct cluster_summary *f, const char *member)
+static void write_member_size(struct screen_table *t, const char *info, const char *member)
 {
     if (info_item_number(member, "restricted") != 0) {
         screen_cell(t, "unknown");
@@ -219,26 +180,26 @@ static void write_member_size(struct screen_table *t, const struct cluster_summa
         screen_cell(t, "unknown");
         return;
     }
-    long long size = info_item_number(member, "db_bytes");
-    cell_megabytes(t, size);
+    cell_megabytes(t, info_item_number(member, "db_bytes"));
     cell_megabytes(t, info_item_number(member, "db_in_use_bytes"));
     char text[32];
-    snprintf(text, sizeof(text), "%lld %%", f->quota > 0 ? size * 100 / f->quota : 0);
+    snprintf(text, sizeof(text), "%lld %%", quota_percent(info, member));
     screen_cell(t, text);
 }
 
-static void write_members(const struct cluster_summary *f, struct buf *out)
+static void write_members(const char *info, struct buf *out)
 {
     static const char *const headers[] = {"ETCD", "VERSION", "STATE", "SIZE", "IN USE", "QUOTA USED", NULL};
-    char text[INFO_ITEM_TEXT_MAX];
+    char text[INFO_ITEM_TEXT_MAX], member[MEMBER_MAX];
     struct screen_table t;
+    if (!read_member(info, 0, member))
+        return;
     screen_table_begin(&t, headers, false);
-    for (size_t i = 0; i < f->n_members; i++) {
-        const char *member = f->members[i];
+    for (unsigned i = 0; read_member(info, i, member); i++) {
         screen_cell(&t, info_item_text(member, "endpoint", text));
         screen_cell(&t, info_item_text(member, "version", text));
         screen_cell(&t, member_state(member));
-        write_member_size(&t, f, member);
+        write_member_size(&t, info, member);
     }
     buf_putc(out, '\n');
     screen_table_end(&t, out);
@@ -250,14 +211,13 @@ static void write_warning(void *arg, const char *text)
     screen_text(arg, text);
 }
 
-void cluster_summary_write(const struct cluster_summary *f, const struct reply *nodes, struct buf *out)
+void cluster_summary_write(const char *info, const struct reply *nodes, struct buf *out)
 {
     if (nodes->n > 0)
         write_nodes(nodes, out);
-    if (f->n_members > 0)
-        write_members(f, out);
+    write_members(info, out);
     size_t before = out->len;
-    cluster_summary_warn(f, write_warning, out);
+    cluster_summary_warn(info, write_warning, out);
     cluster_nodes_warn(nodes, write_warning, out);
     if (out->len > before)
         buf_putc(out, '\n');
@@ -297,18 +257,19 @@ static void json_warning(void *arg, const char *text)
     json_text(arg, NULL, text);
 }
 
-void cluster_summary_json(const struct cluster_summary *f, const struct reply *nodes, struct json *j)
+void cluster_summary_json(const char *info, const struct reply *nodes, struct json *j)
 {
     json_open(j, "nodes", '[');
     for (size_t i = 0; i < nodes->n; i++)
         json_value(j, &nodes->items[i]);
     json_close(j, ']');
     json_open(j, "members", '[');
-    for (size_t i = 0; i < f->n_members; i++)
-        json_member(j, f->members[i]);
+    char member[MEMBER_MAX];
+    for (unsigned i = 0; read_member(info, i, member); i++)
+        json_member(j, member);
     json_close(j, ']');
     json_open(j, "warnings", '[');
-    cluster_summary_warn(f, json_warning, j);
+    cluster_summary_warn(info, json_warning, j);
     cluster_nodes_warn(nodes, json_warning, j);
     json_close(j, ']');
 }

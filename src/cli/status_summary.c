@@ -1,7 +1,8 @@
 /* Answers an operator's first questions on one screen. The totals come from INFO, which every release gives to every
  * token. The other requests only add details, so an old server or a token with few rights still gets a summary.
  *
- * Long lines are cut and long lists are counted. The last lines name the commands that show everything. */
+ * Long lines are cut and long lists are counted. The last lines name the commands that show everything. Warnings are
+ * never cut, because they end with the cause or the fix. */
 #include "cli/status_summary.h"
 
 #include <inttypes.h>
@@ -239,8 +240,9 @@ static void write_warning(void *summary, const char *text)
     s->n_warnings++;
     if (s->n_warnings > WARNINGS_SHOWN)
         return;
-    buf_printf(&s->line, "warning: %s", text);
-    end_line(s);
+    buf_puts(s->out, "warning: ");
+    screen_text(s->out, text);
+    buf_putc(s->out, '\n');
 }
 
 /* The fields of INFO that report a fault unless they are empty or 0. */
@@ -271,17 +273,6 @@ static void warn_of_faults(struct summary *s)
     }
 }
 
-/* Modifies `info`, which is s->info. */
-static void warn_of_cluster(struct summary *s, char *info)
-{
-    struct cluster_summary cluster;
-    cluster_summary_init(&cluster);
-    cluster_summary_parse(&cluster, info);
-    cluster_summary_warn(&cluster, write_warning, s);
-    cluster_nodes_warn(&s->nodes, write_warning, s);
-    cluster_summary_fini(&cluster);
-}
-
 /* ── requests ── */
 
 /* Leaves `out` empty unless the server replies with a list. Returns false if the connection has failed. */
@@ -301,17 +292,19 @@ static bool fetch_list(struct client *c, const char *command, struct reply *out)
 /* Uses one connection, because each new one would wait again for a server that is down. Returns false if it fails. */
 static bool fetch_details(struct summary *s, const struct cli *cli)
 {
+    static const char *const commands[] = {"NODES", "LIST", "EXPLAIN", "ALERTS"};
+    struct reply *const lists[] = {&s->nodes, &s->services, &s->vanished, &s->alerts};
     struct client c;
     struct err e;
     client_init(&c, &cli->client);
-    bool has_details = client_open(&c, &e) == 0 && fetch_list(&c, "NODES", &s->nodes) &&
-                       fetch_list(&c, "LIST", &s->services) && fetch_list(&c, "EXPLAIN", &s->vanished) &&
-                       fetch_list(&c, "ALERTS", &s->alerts);
+    bool has_details = client_open(&c, &e) == 0;
+    for (size_t i = 0; has_details && i < ARRAY_LEN(commands); i++)
+        has_details = fetch_list(&c, commands[i], lists[i]);
     client_close(&c);
     return has_details;
 }
 
-void status_summary_write(const struct cli *cli, char *info, struct buf *out)
+void status_summary_write(const struct cli *cli, const char *info, struct buf *out)
 {
     struct summary s = {.info = info, .out = out};
     bool has_details = fetch_details(&s, cli);
@@ -329,7 +322,8 @@ void status_summary_write(const struct cli *cli, char *info, struct buf *out)
     if (cli->client.token_note != NULL)
         write_warning(&s, cli->client.token_note);
     warn_of_faults(&s);
-    warn_of_cluster(&s, info);
+    cluster_summary_warn(info, write_warning, &s);
+    cluster_nodes_warn(&s.nodes, write_warning, &s);
     if (s.n_warnings > WARNINGS_SHOWN)
         buf_printf(out, "warning: and %zu more\n", s.n_warnings - WARNINGS_SHOWN);
     buf_puts(out, "\nRun `rollcall ls` for the services, `rollcall alerts` for the alerts, and\n"

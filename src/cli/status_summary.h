@@ -5,8 +5,8 @@
 #include "base/buf.h"
 #include "cli/cli.h"
 
-/* Appends at most 22 lines of 80 columns. `info` is the whole reply to INFO, and is modified. Also asks the server for
- * its nodes, services and alerts, and omits what it refuses or does not know. */
-void status_summary_write(const struct cli *cli, char *info, struct buf *out);
+/* Appends at most 22 lines, of 80 columns except for warnings. `info` is the whole reply to INFO. Also asks the
+ * server for its nodes, services and alerts, and omits what it refuses or does not know. */
+void status_summary_write(const struct cli *cli, const char *info, struct buf *out);
 
 #endif

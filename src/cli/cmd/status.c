@@ -1,9 +1,11 @@
 /* rollcall status: prints a summary, or sections of the server's INFO as aligned text or JSON. For a cluster, adds node
  * and etcd tables. */
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/buf.h"
 #include "base/text/ascii.h"
+#include "base/xalloc.h"
 #include "cli/cluster_status.h"
 #include "cli/cmd/table.h"
 #include "cli/json.h"
@@ -12,23 +14,19 @@
 
 struct status_printer {
     const struct cli *cli;
-    bool has_section;               /* a section has begun */
-    bool is_in_cluster;             /* the current section is Cluster */
-    struct screen_table table;      /* fields of the current INFO section */
-    struct cluster_summary cluster; /* etcd members, printed with the nodes at the end of the Cluster section */
+    bool has_section;          /* a section has begun */
+    bool is_in_cluster;        /* the current section is Cluster */
+    struct screen_table table; /* fields of the current INFO section */
+    const char *info;          /* the whole reply, for the nodes and members at the end of the Cluster section */
     struct buf *out;
     struct json json; /* JSON writer that appends to `out` */
 };
 
-/* Adds a field to the section's table or JSON object. The node and member lists of the Cluster section go to p->cluster
- * instead. */
+/* Adds a field to the section's table or JSON object. Skips the node and member lists of the Cluster section. */
 static void write_field(struct status_printer *p, const char *name, const char *value)
 {
-    if (p->is_in_cluster) {
-        bool is_in_summary = cluster_summary_add(&p->cluster, name, value);
-        if (is_in_summary)
-            return;
-    }
+    if (p->is_in_cluster && cluster_field_is_listed(name))
+        return;
     if (p->cli->is_json) {
         json_info_field(&p->json, name, value);
     } else {
@@ -43,9 +41,9 @@ static void write_cluster(struct status_printer *p)
     struct reply nodes;
     cli_fetch_optional(p->cli, "NODES", NULL, &nodes);
     if (p->cli->is_json)
-        cluster_summary_json(&p->cluster, &nodes, &p->json);
+        cluster_summary_json(p->info, &nodes, &p->json);
     else
-        cluster_summary_write(&p->cluster, &nodes, p->out);
+        cluster_summary_write(p->info, &nodes, p->out);
     reply_fini(&nodes);
 }
 
@@ -106,14 +104,14 @@ static void write_connection(struct status_printer *p)
         write_setting(p, "note", o->token_note);
 }
 
-/* Formats a reply to INFO as aligned sections, or as one JSON object. Modifies `text`. For a cluster, also fetches and
- * writes the list of nodes. */
-static void write_info(const struct cli *cli, char *text, bool has_connection, struct buf *out)
+/* Formats a reply to INFO as aligned sections, or as one JSON object. For a cluster, also fetches and writes
+ * the list of nodes. */
+static void write_info(const struct cli *cli, const char *info, bool has_connection, struct buf *out)
 {
-    struct status_printer p = {.cli = cli, .out = out};
+    struct status_printer p = {.cli = cli, .info = info, .out = out};
+    char *copy = xstrdup(info), *text = copy;
     struct info_line line;
     screen_table_init(&p.table, 2, false);
-    cluster_summary_init(&p.cluster);
     if (cli->is_json)
         p.json = json_line(out);
     if (has_connection)
@@ -127,7 +125,7 @@ static void write_info(const struct cli *cli, char *text, bool has_connection, s
     if (cli->is_json)
         json_line_end(&p.json);
     screen_table_fini(&p.table);
-    cluster_summary_fini(&p.cluster);
+    free(copy);
 }
 
 int cli_cmd_status(struct cli *cli, struct args *a)

@@ -9,7 +9,6 @@
 #include "base/array.h"
 #include "base/minmax.h"
 #include "base/text/ascii.h"
-#include "base/xalloc.h"
 #include "cli/cluster_status.h"
 
 /* ── server discovery through INFO ── */
@@ -520,7 +519,6 @@ void doctor_consul(struct doctor *d)
 
 void doctor_etcd(struct doctor *d)
 {
-    struct cluster_summary summary;
     char fresh[8], failing[256];
     size_t before = d->n_findings;
     const char *cluster = server_info_cluster(buf_cstr(&d->info));
@@ -536,12 +534,7 @@ void doctor_etcd(struct doctor *d)
                       "the server has lost contact with etcd; it serves its last known data and rejects changes: %s",
                       failing);
     }
-    cluster_summary_init(&summary);
-    char *text = xstrdup(cluster);
-    cluster_summary_parse(&summary, text);
-    free(text);
-    cluster_summary_warn(&summary, warn, d);
-    cluster_summary_fini(&summary);
+    cluster_summary_warn(cluster, warn, d);
     if (d->n_findings == before)
         doctor_report(d, DOCTOR_OK, "etcd is reachable");
 }

@@ -8,7 +8,8 @@ from waiting import wait_until
 
 def summary(s, *options):
     text = s.cli(*options, "status").stdout
-    assert len(text.splitlines()) < 24 and max(map(len, text.splitlines())) <= 80, text
+    lines = text.splitlines()
+    assert len(lines) < 24 and all(len(line) <= 80 or line.startswith("warning: ") for line in lines), text
     return text
 
 
@@ -55,6 +56,11 @@ def test_summary_fits_the_screen_when_much_is_wrong(server, tmp_path):
     text = summary(s)
     assert "60 active, 4 shown\n" in text and "ü...\n" in text and "\x1b" not in text
     assert "\nwarning: service files with errors: 1\n" in text
+
+
+def test_warning_keeps_its_end(server):
+    addresses = ",".join(f"198.51.100.{n}:5300" for n in range(1, 5))
+    assert f"this host lacks listening addresses: {addresses}\n" in summary(server(dns=f"127.0.0.1:0,{addresses}"))
 
 
 def test_summary_only_counts_what_a_token_may_not_read(server, tmp_path):

@@ -15,34 +15,28 @@
 
 static char output[4096];
 
-static const char *render(const char *info, void (*write)(const struct cluster_summary *f, struct buf *out))
+static const char *render(const char *info, void (*write)(const char *info, struct buf *out))
 {
-    char text[2048];
-    struct cluster_summary f;
     struct buf out;
-    strcpy(text, info);
-    cluster_summary_init(&f);
-    cluster_summary_parse(&f, text);
     buf_init(&out, 0);
-    write(&f, &out);
+    write(info, &out);
     assert_false(out.failed);
     strcpy(output, buf_cstr(&out));
     buf_fini(&out);
-    cluster_summary_fini(&f);
     return output;
 }
 
 static struct reply nodes; /* the reply to NODES */
 
-static void as_text(const struct cluster_summary *f, struct buf *out)
+static void as_text(const char *info, struct buf *out)
 {
-    cluster_summary_write(f, &nodes, out);
+    cluster_summary_write(info, &nodes, out);
 }
 
-static void as_json(const struct cluster_summary *f, struct buf *out)
+static void as_json(const char *info, struct buf *out)
 {
     struct json j = json_begin(out, false);
-    cluster_summary_json(f, &nodes, &j);
+    cluster_summary_json(info, &nodes, &j);
 }
 
 static int read_all(void *text, void *to, size_t cap, struct err *e)
@@ -68,9 +62,10 @@ static void etcd_problems_produce_warnings(void **state)
 {
     /* Field order does not matter. */
     static const char info[] =
-        "etcd_quota:1000\r\ncompact_seconds:0\r\nmembers:4\r\n" MEMBER("1", "db_bytes=699,no_space=0,failing=")
-            MEMBER("2", "db_bytes=700,no_space=0,failing=") MEMBER("3", "db_bytes=999,no_space=1,failing=")
-                MEMBER("4", "db_bytes=0,no_space=0,failing=tried twice, no answer");
+        "etcd_quota:1000\r\ncompact_seconds:0\r\nmembers:5\r\n" MEMBER("0", "db_bytes=0,failing=")
+            MEMBER("1", "db_bytes=699,no_space=0,failing=") MEMBER("2", "db_bytes=700,no_space=0,failing=")
+                MEMBER("3", "db_bytes=999,no_space=1,failing=")
+                    MEMBER("4", "db_bytes=0,no_space=0,failing=tried twice, no answer");
     const char *text = render(info, as_json);
     assert_null(strstr(text, "etcd 10.0.0.1:2379 "));
     assert_non_null(strstr(text, "\"warnings\":[\"etcd compaction is disabled "));
@@ -85,13 +80,13 @@ static void etcd_problems_produce_warnings(void **state)
 
 static void missing_etcd_rights_produce_warnings(void **state)
 {
-    static const char info[] = "compaction_failing:permission denied\r\n" MEMBER("1", "restricted=1,failing=");
+    static const char info[] = "compaction_failing:permission denied\r\n" MEMBER("0", "restricted=1,failing=");
     const char *text = render(info, as_text);
     assert_non_null(strstr(text, " reachable  unknown  unknown  unknown\n"));
     assert_non_null(strstr(text, "\nwarning: cannot compact etcd, "));
     assert_non_null(strstr(text, "compact = 0: permission denied\n"));
     assert_non_null(strstr(text, "\nwarning: etcd hides its size "));
-    assert_null(strstr(render("compaction_failing:\r\n" MEMBER("1", "restricted=0,failing="), as_text), "warning"));
+    assert_null(strstr(render("compaction_failing:\r\n" MEMBER("0", "restricted=0,failing="), as_text), "warning"));
 }
 
 static void clocks_and_partitions_produce_warnings(void **state)
@@ -110,11 +105,11 @@ static void clocks_and_partitions_produce_warnings(void **state)
     assert_null(strstr(text, "clock of node b"));
 }
 
-static void members_are_sorted_and_only_plain_integers_become_numbers(void **state)
+static void only_plain_integers_become_numbers(void **state)
 {
     const char *text =
-        render("member0:name=c,a=0,b=12\r\nmember1:name=a,a=007,b=\r\nmembership:name=x\r\nother 1:name=y\r\n"
-               "member2:name=b,a=3.4,b=12345678901234567890\r\n",
+        render("member2:name=c,a=0,b=12\r\nmember0:name=a,a=007,b=\r\nmembership:name=x\r\nother 1:name=y\r\n"
+               "member1:name=b,a=3.4,b=12345678901234567890\r\n",
                as_json);
     assert_non_null(strstr(text, "\"members\":[{\"name\":\"a\",\"a\":\"007\",\"b\":\"\"},"
                                  "{\"name\":\"b\",\"a\":\"3.4\",\"b\":\"12345678901234567890\"},"
@@ -134,7 +129,7 @@ int main(void)
         cmocka_unit_test(missing_etcd_rights_produce_warnings),
         cmocka_unit_test(standalone_server_has_no_cluster_status),
         cmocka_unit_test(clocks_and_partitions_produce_warnings),
-        cmocka_unit_test(members_are_sorted_and_only_plain_integers_become_numbers),
+        cmocka_unit_test(only_plain_integers_become_numbers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
