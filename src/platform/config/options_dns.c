@@ -281,7 +281,8 @@ static int service_finish(const struct ini_section *s, struct config *c, struct 
     service->policy.check = check;
     if (check != NULL && check->type == CHECK_SCRIPT && !has_script(c, check->script))
         return ini_error(s, "check", e, "the check refers to [script %s], which is not configured", check->script);
-    int rc = config_virtual_verify(s, c, e);
+    bool is_first = service == c->services;
+    int rc = is_first ? config_virtual_verify(s, e) : 0;
     if (rc != 0)
         return rc;
     return verify_ttl(s, c, service->policy.ttl_s, e);

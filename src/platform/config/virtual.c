@@ -1,10 +1,12 @@
 #include "platform/config/virtual.h"
 
+#include <search.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/list.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 
@@ -93,25 +95,30 @@ static void virtual_clear(const struct option *row, void *base)
 const struct option_type option_virtual = {"list", .set = virtual_set, .clear = virtual_clear,
                                            .is_portable = option_always_portable};
 
-/* Returns the first entry in the configuration with the address of `v`, which may be `v` itself. */
-static const struct config_virtual *first_user(const struct config *c, const struct config_virtual *v)
-{
-    for (const struct config_service *s = c->services; s < c->services + c->n_services; s++)
-        for (size_t i = 0; i < s->n_virtuals; i++)
-            if (ip_endpoint_compare(&s->virtuals[i].at, &v->at) == 0)
-                return &s->virtuals[i];
-    return v;
-}
-
-int config_virtual_verify(const struct ini_section *s, const struct config *c, struct err *e)
+/* Adds the addresses of a service's section to `seen`, a tree of tsearch(3). */
+static int verify_section(const struct ini_section *s, void **seen, struct err *e)
 {
     const struct config_service *service = s->values;
     for (size_t i = 0; i < service->n_virtuals; i++) {
-        const struct config_virtual *first = first_user(c, &service->virtuals[i]);
         char address[IP_ADDRESS_TEXT_MAX];
-        if (first != &service->virtuals[i])
-            return ini_error(s, "virtual", e, "%s is already the address of %s",
-                             ip_endpoint_address(&first->at, address), first->name);
+        struct ip_endpoint **first = tsearch(&service->virtuals[i].at, seen, ip_endpoint_compare);
+        if (first == NULL)
+            return ERR_NOMEM;
+        if (*first != &service->virtuals[i].at)
+            return ini_error(s, "virtual", e, "%s is already the address of %s", ip_endpoint_address(*first, address),
+                             CONTAINER_OF(*first, struct config_virtual, at)->name);
     }
     return 0;
+}
+
+int config_virtual_verify(const struct ini_section *first, struct err *e)
+{
+    void *seen = NULL;
+    int rc = 0;
+    for (const struct ini_section *s = first; rc == 0 && s != NULL; s = s->next)
+        if (s->section == first->section)
+            rc = verify_section(s, &seen, e);
+    while (seen != NULL) /* A node starts with its key. */
+        tdelete(*(struct ip_endpoint **)seen, &seen, ip_endpoint_compare);
+    return rc;
 }

@@ -7,7 +7,8 @@
 /* Parses a list of [TAG=]ADDRESS:PORT into a struct config_service, which must have its name. */
 extern const struct option_type option_virtual;
 
-/* Returns ERR_BADARG if the section's service has a virtual address that it or an earlier service has already. */
-int config_virtual_verify(const struct ini_section *s, const struct config *c, struct err *e) MUST_CHECK;
+/* Checks all services, given the section of the first. Returns 0, ERR_NOMEM, or ERR_BADARG if a virtual address is used
+ * twice. */
+int config_virtual_verify(const struct ini_section *first, struct err *e) MUST_CHECK;
 
 #endif
