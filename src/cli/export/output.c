@@ -161,37 +161,25 @@ static bool write_serial(struct output *o, FILE *old, const struct output_serial
 
 /* ── commit ── */
 
-/* Sets the mode of a file that replaces no other one: what the umask allows, or SECRET_MODE for a secret file. */
-static int set_default_mode(struct output *o, struct err *e)
+/* Copies the owner, group and mode of `old`. If that is NULL, the mode is what the umask allows. A secret file always
+ * gets SECRET_MODE. */
+static int set_owner_and_mode(struct output *o, FILE *old, struct err *e)
 {
+    int fd = fileno(o->file);
     mode_t mask = umask(0);
     umask(mask);
     mode_t mode = 0666 & ~mask;
-    if (o->is_secret)
-        mode = SECRET_MODE;
-    if (fchmod(fileno(o->file), mode) != 0)
-        return fail(o, "set the mode of", e);
-    return 0;
-}
-
-/* Copies the old file's owner, group and mode. A secret file always gets SECRET_MODE. */
-static int keep_owner_and_mode(struct output *o, FILE *old, struct err *e)
-{
-    struct stat old_st, new_st;
-    int fd = fileno(o->file);
-    if (fstat(fileno(old), &old_st) != 0)
-        return fail(o, "read", e);
-    if (fstat(fd, &new_st) != 0)
-        return fail(o, "read", e);
-    if (old_st.st_uid != new_st.st_uid || old_st.st_gid != new_st.st_gid) {
-        if (fchown(fd, old_st.st_uid, old_st.st_gid) != 0)
+    if (old != NULL) {
+        struct stat old_st, new_st;
+        if (fstat(fileno(old), &old_st) != 0 || fstat(fd, &new_st) != 0)
+            return fail(o, "read", e);
+        bool is_same_owner = old_st.st_uid == new_st.st_uid && old_st.st_gid == new_st.st_gid;
+        if (!is_same_owner && fchown(fd, old_st.st_uid, old_st.st_gid) != 0)
             return fail(o, "preserve the owner of", e);
+        mode = old_st.st_mode & 07777;
     }
-    mode_t mode = old_st.st_mode & 07777;
-    if (o->is_secret)
-        mode = SECRET_MODE;
-    if (fchmod(fd, mode) != 0)
-        return fail(o, "preserve the mode of", e);
+    if (fchmod(fd, o->is_secret ? SECRET_MODE : mode) != 0)
+        return fail(o, "set the mode of", e);
     return 0;
 }
 
@@ -216,11 +204,7 @@ static int sync_directory(const struct output *o, struct err *e)
  * the file that it replaces, or NULL. Returns 0 or ERR_UNAVAILABLE. */
 static int replace(struct output *o, FILE *old, struct err *e)
 {
-    int rc;
-    if (old != NULL)
-        rc = keep_owner_and_mode(o, old, e);
-    else
-        rc = set_default_mode(o, e);
+    int rc = set_owner_and_mode(o, old, e);
     if (rc != 0)
         return rc;
     if (fsync(fileno(o->file)) != 0)

@@ -33,7 +33,7 @@ struct etcd_rpc {
     uint8_t message[];
 };
 
-static void rpc_free(struct etcd_rpc *r)
+void etcd_rpc_cancel(struct etcd_rpc *r)
 {
     if (r->call != NULL)
         grpc_cancel(r->call);
@@ -46,7 +46,7 @@ static void rpc_free(struct etcd_rpc *r)
 static void finish(struct etcd_rpc *r, int code, const char *reason, struct etcd_bytes response)
 {
     struct etcd_caller k = r->caller;
-    rpc_free(r);
+    etcd_rpc_cancel(r);
     k.method->finish(&k, code, reason, response);
 }
 
@@ -252,12 +252,7 @@ struct etcd_rpc *etcd_rpc_start(const struct etcd_caller *k, struct etcd_bytes m
     return r;
 }
 
-/* ── cancellation and failover ── */
-
-void etcd_rpc_cancel(struct etcd_rpc *r)
-{
-    rpc_free(r);
-}
+/* ── streams and failover ── */
 
 void etcd_rpc_established(struct etcd_rpc *r)
 {
@@ -317,7 +312,7 @@ void etcd_rpc_free_all(struct etcd_client *c)
     LIST_WHILE_FIRST (struct etcd_rpc, r, &c->sent, link) {
         if (r->caller.method->on_message != NULL)
             free(r->caller.arg); /* A stream owns its struct etcd_watcher. */
-        rpc_free(r);
+        etcd_rpc_cancel(r);
     }
 }
 
