@@ -13,7 +13,7 @@ struct static_records { /* initially zero */
     size_t n_keys, cap_keys;
 };
 
-/* Reads the records of `domain`. Returns 0, an error of client_call or catalog_reply_error, or ERR_NOTFOUND with the
+/* Reads the records of `domain`. Returns 0, an error of client_call or reply_to_error, or ERR_NOTFOUND with the
  * reason if the server is older, does not serve the domain or denies the token. Always call static_records_fini. */
 int static_records_read(struct client *c, const char *domain, struct static_records *out, struct err *e) MUST_CHECK;
 void static_records_fini(struct static_records *r);

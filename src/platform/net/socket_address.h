@@ -42,8 +42,8 @@ static inline struct ip_endpoint socket_address_endpoint(const void *address)
     return at;
 }
 
-/* Gets the source address of UDP packets to `to`, without sending one. The port of `out` is that of `to`. Returns false,
- * and leaves `out` unchanged, if there is no route. */
+/* Gets the source address of UDP packets to `to`, without sending one. The port of `out` is that of `to`. Returns
+ * false, and leaves `out` unchanged, if there is no route. */
 static inline bool socket_address_source(union socket_address to, struct ip_endpoint *out)
 {
     union socket_address from;
