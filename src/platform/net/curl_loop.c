@@ -3,7 +3,8 @@
  *
  * curl must not be re-entered from its own callbacks, so they only start and stop watchers, and even a timeout of 0
  * goes through the timer. `done` runs outside those callbacks and may start another transfer. If a watcher cannot be
- * allocated, the socket callback returns an error and curl fails the transfers.
+ * allocated, its transfer advances only on curl's timers. The socket callback must not return an error, because curl
+ * would then stop the timers of all transfers, and they would never end.
  *
  * curl must not look up names, because ending a transfer would block until its resolver thread exits. Only 7.87 and
  * later can be told otherwise. A transfer to a host name therefore runs like this:
@@ -304,7 +305,7 @@ static int set_timer(CURLM *multi, long timeout_ms, void *arg)
 }
 
 /* Called by curl with the events that it needs on a socket. Creates, updates or frees the socket's watcher, which curl
- * passes back as `assigned`. Returns 0, or -1 if a watcher cannot be created. */
+ * passes back as `assigned`. Always returns 0. */
 static int set_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *assigned)
 {
     struct curl_loop *c = arg;
@@ -318,10 +319,10 @@ static int set_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *a
     if (w == NULL) {
         w = malloc(sizeof(*w));
         if (w == NULL)
-            return -1;
+            return 0;
         if (curl_multi_assign(c->multi, fd, w) != CURLM_OK) {
             free(w);
-            return -1;
+            return 0;
         }
         w->owner = c;
     }
