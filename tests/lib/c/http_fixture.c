@@ -9,7 +9,7 @@
 #include "base/text/ascii.h"
 #include "api/http/cache.h"
 #include "api/http/consul/ids.h"
-#include "nameserver/publish/private.h"
+#include "nameserver/publish/publish.h"
 
 #define REQUEST_ID 1
 
@@ -17,26 +17,6 @@
 #define START_REVISION 1000
 #define STREAM_BUDGET  100 /* Bytes per chunk; small, so that streamed responses need many chunks. */
 #define RUNS_MAX       100000
-
-/* ── stub publisher ── */
-
-/* publish_spec_new and the name lookups are not stubs. */
-static struct answer_db empty_db;
-static struct publisher empty_publisher = {.db = &empty_db};
-
-void publish_effect(struct publisher *p, const struct effect *x)
-{
-}
-
-int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
-{
-    return 0;
-}
-
-uint64_t publish_next_ms(const struct publisher *p)
-{
-    return UINT64_MAX;
-}
 
 /* ── core callbacks ── */
 
@@ -83,13 +63,20 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
                                            .expiry_slice = 1000};
     w->time = (struct loop_time){.now_ms = 1000, .mono_ms = 1000, .wall_us = 1700000000000000};
     must(registry_new(&w->options, &policy, START_REVISION, 1, w->time.now_ms, &w->registry) == 0);
+    must(answer_db_new(1, 1, &w->answer_db) == 0);
+    must(publisher_new(w->answer_db, w->registry, &w->publisher) == 0);
+    struct publish_domain domain = {.zone = NULL};
+    must(dns_name_parse("service.local", &domain.apex, NULL) == 0);
+    const struct publish_options names = {
+        .domains = &domain, .n_domains = 1, .negative_ttl_s = 5, .ttl_min_s = 1, .ttl_s = 5};
+    must(publish_configure(w->publisher, &names, w->time.now_ms) == 0);
     must(store_memory.open(NULL, NULL, NULL, &w->store, &e) == 0);
     must(health_new(16, 1, w->time.now_ms, &w->health) == 0);
     must(changelog_new(8, registry_revision(w->registry), &w->changelog) == 0);
     must(alert_tracker_new(8, 1, w->registry, &w->alert_events) == 0);
     list_init(&w->querylog.readers);
     struct core_deps deps = {.registry = w->registry,
-                             .publisher = &empty_publisher,
+                             .publisher = w->publisher,
                              .health = w->health,
                              .changelog = w->changelog,
                              .store_vtable = &store_memory,
@@ -131,6 +118,8 @@ void http_fixture_fini(struct http_fixture *w)
     querylog_expire(&w->querylog, UINT64_MAX);
     health_free(w->health);
     store_memory.close(w->store);
+    publisher_free(w->publisher);
+    answer_db_free(w->answer_db);
     registry_free(w->registry);
 }
 

@@ -16,6 +16,8 @@
 struct http_fixture {
     struct registry_options options;
     struct registry *registry;
+    struct answer_db *answer_db;
+    struct publisher *publisher;
     struct store *store;
     struct health *health;
     struct changelog *changelog;

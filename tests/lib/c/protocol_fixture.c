@@ -6,168 +6,12 @@
 
 #include "base/must.h"
 #include "api/resp/listing.h"
-#include "nameserver/publish/resolve.h"
-#include "nameserver/publish/virtual.h"
+#include "nameserver/publish/publish.h"
 
 #define STEP_MS        100
 #define LINE_MAX_BYTES 65536
 #define OUTPUT_MAX     (1024 * 1024)
 #define START_REVISION 1000
-
-/* ── stub publisher ── */
-
-void publish_effect(struct publisher *p, const struct effect *x)
-{
-}
-
-int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
-{
-    return 0;
-}
-
-/* There are no local domains, so every name is external. */
-int publish_resolve(const struct publisher *p, const char *host, bool is_over_quota,
-                    const struct resolve_callbacks *callbacks, struct resolve_result *out)
-{
-    const struct host_addresses *found;
-    *out = (struct resolve_result){.cost = 1};
-    int rc = callbacks->on_external(callbacks->arg, host, &found);
-    if (rc != 0 || !host_addresses_has_any(found))
-        return rc;
-    const struct address_set borrowed = address_set_of(found);
-    out->addresses = address_set_new(&borrowed);
-    if (out->addresses == NULL)
-        return ERR_NOMEM;
-    return 0;
-}
-
-uint64_t publish_zone_version(const struct publisher *p)
-{
-    return 0;
-}
-
-uint64_t publish_next_ms(const struct publisher *p)
-{
-    return UINT64_MAX;
-}
-
-int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in, struct instance_spec **out,
-                     struct err *e)
-{
-    return spec_new(in, &spec_default_limits, out, e);
-}
-
-bool publish_strip_own_subdomain(const struct publisher *p, struct dns_name *name)
-{
-    return false;
-}
-
-/* The stub publisher has no domains. */
-const struct dns_name *publish_domain_at(const struct publisher *p, size_t i)
-{
-    return NULL;
-}
-
-int publish_static_text(const struct publisher *p, const struct dns_name *apex, size_t *cursor, struct buf *out)
-{
-    return ERR_NOTFOUND;
-}
-
-const char *publish_ptr_domain(const struct publisher *p)
-{
-    return NULL;
-}
-
-int publish_lookup(struct publisher *p, const struct dns_name *name, struct publish_lookup *out)
-{
-    *out = (struct publish_lookup){.label = ""};
-    return 0;
-}
-
-void publish_lookup_drop_service(struct publish_lookup *lookup)
-{
-}
-
-const struct instance *publish_lookup_next(struct publish_lookup *lookup)
-{
-    return NULL;
-}
-
-enum served_reason publish_lookup_reason(const struct publisher *p, const struct publish_lookup *name,
-                                         const struct instance *i)
-{
-    return instance_reason(i, served_name_of(i->service));
-}
-
-bool publish_tag_serves(const struct publisher *p, const struct instance *i, const char *tag)
-{
-    return instance_is_served(i);
-}
-
-bool publish_would_choose(const void *publisher, const struct instance *i, enum grade grade)
-{
-    return false;
-}
-
-struct publish_membership publish_listed(const struct publisher *p, const struct instance *i, size_t name,
-                                         const char *label)
-{
-    return (struct publish_membership){.reason = instance_reason(i, served_name_of(i->service))};
-}
-
-/* The stub publisher has no regions configured. */
-const char *publish_region_of(const struct publisher *p, const struct instance *i)
-{
-    return NULL;
-}
-
-const char *publish_region_name(const struct publisher *p, size_t region)
-{
-    return NULL;
-}
-
-const struct config_virtual *publish_virtuals(const struct publisher *p, const char *service, size_t *n)
-{
-    *n = 0;
-    return NULL;
-}
-
-int publish_virtual_targets(struct publisher *p, const struct config_virtual *v, const uint8_t *client,
-                            size_t client_len, struct virtual_targets *out)
-{
-    *out = (struct virtual_targets){.n = 0};
-    return 0;
-}
-
-bool publish_has_spillover(const struct service *s, size_t region)
-{
-    return false;
-}
-
-void publish_shares(struct publisher *p, const struct service *s, struct publish_shares *out)
-{
-    out->n = 0;
-}
-
-/* Picks the first matching instance that DNS would serve. `p` actually points to the fixture. */
-int publish_pick(struct publisher *p, const struct pick_request *wanted, struct publish_pick *out, struct err *e)
-{
-    const struct protocol_fixture *rq = (const struct protocol_fixture *)p;
-    const struct service *s = registry_service(rq->registry, wanted->service);
-
-    if (s == NULL)
-        return err_set(e, ERR_NOTFOUND, "unknown service \"%s\"", wanted->service);
-    for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next) {
-        const struct instance *i = CONTAINER_OF(at, struct instance, link);
-        if (!instance_state_is_healthy(i->state) ||
-            (wanted->tag != NULL && (i->spec->n_tags == 0 || strcmp(wanted->tag, i->spec->more->tags[0]) != 0)))
-            continue;
-        *out = (struct publish_pick){.instance = i,
-                                     .port = wanted->port != NULL ? i->spec->more->ports[0].number : i->spec->port};
-        return 0;
-    }
-    return err_set(e, ERR_NOTFOUND, "%u registered, 0 served", s->n_registered);
-}
 
 /* ── callbacks ── */
 
@@ -268,16 +112,23 @@ void protocol_fixture_init(struct protocol_fixture *w, const char *password)
     w->options = defaults;
     w->time = (struct loop_time){.now_ms = 1000, .mono_ms = 1000, .wall_us = 1700000000000000};
     must(registry_new(&w->options, &policy, START_REVISION, 1, w->time.now_ms, &w->registry) == 0);
+    must(answer_db_new(1, 1, &w->answer_db) == 0);
+    must(publisher_new(w->answer_db, w->registry, &w->publisher) == 0);
+    struct publish_domain domain = {.zone = NULL};
+    must(dns_name_parse("service.local", &domain.apex, NULL) == 0);
+    const struct publish_options names = {
+        .domains = &domain, .n_domains = 1, .negative_ttl_s = 5, .ttl_min_s = 1, .ttl_s = 5};
+    must(publish_configure(w->publisher, &names, w->time.now_ms) == 0);
     must(store_memory.open(NULL, NULL, NULL, &w->store, &e) == 0);
     must(health_new(16, 1, w->time.now_ms, &w->health) == 0);
     must(host_cache_new(1, w->time.mono_ms, &w->host_cache) == 0);
-    must(host_instances_new(w->host_cache, (struct publisher *)w, w->registry, 1, &w->host_instances) == 0);
+    must(host_instances_new(w->host_cache, w->publisher, w->registry, 1, &w->host_instances) == 0);
     must(changelog_new(PROTOCOL_FIXTURE_HISTORY, registry_revision(w->registry), &w->changelog) == 0);
     must(alert_tracker_new(PROTOCOL_FIXTURE_HISTORY, 1, w->registry, &w->alert_events) == 0);
     list_init(&w->querylog.readers);
     must(notify_new(&notify_callbacks, w->alert_events, "test", &w->notify) == 0);
     struct core_deps deps = {.registry = w->registry,
-                             .publisher = (struct publisher *)w,
+                             .publisher = w->publisher,
                              .health = w->health,
                              .host_instances = w->host_instances,
                              .changelog = w->changelog,
@@ -319,6 +170,8 @@ void protocol_fixture_fini(struct protocol_fixture *w)
     host_instances_free(w->host_instances);
     host_cache_free(w->host_cache);
     store_memory.close(w->store);
+    publisher_free(w->publisher);
+    answer_db_free(w->answer_db);
     registry_free(w->registry);
     access_tokens_free(w->tokens);
     resp_request_fini(&w->request);

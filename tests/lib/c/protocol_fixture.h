@@ -1,6 +1,5 @@
-/* Fixture for the protocol command tests and the fuzz harness. It runs a real registry, memory store, change log and
- * core on virtual time. Two buffers replace the client's socket, and a stub publisher implements only instance
- * selection.
+/* Fixture for the protocol command tests and the fuzz harness. It runs a real registry, memory store, publisher, change
+ * log and core on virtual time. Two buffers replace the client's socket.
  *
  *     struct protocol_fixture w;
  *     protocol_fixture_init(&w, NULL);
@@ -18,6 +17,8 @@
 struct protocol_fixture {
     struct registry_options options;
     struct registry *registry;
+    struct answer_db *answer_db;
+    struct publisher *publisher;
     struct store *store;
     struct health *health;
     struct host_cache *host_cache; /* Host names stay unresolved unless the test supplies their addresses. */

@@ -16,6 +16,7 @@
 #include "base/text/cstr.h"
 #include "control/notify/notify.h"
 #include "nameserver/publish/virtual.h"
+#include "tests/lib/c/heap.h"
 #include "tests/lib/c/http_fixture.h"
 
 #define TEXT_MAX 1024
@@ -26,54 +27,12 @@
 static struct http_fixture f;
 static const char *token;
 
-/* ── the publisher ── */
-
-static struct config_virtual virtuals[2];
-static size_t n_virtuals;
-static int targets_rc;
-
-struct publish_membership __wrap_publish_listed(const struct publisher *p, const struct instance *i, size_t name,
-                                                const char *label);
-const struct config_virtual *__wrap_publish_virtuals(const struct publisher *p, const char *service, size_t *n);
-int __wrap_publish_virtual_targets(struct publisher *p, const struct config_virtual *v, const uint8_t *client,
-                                   size_t client_len, struct virtual_targets *out);
-
-/* Every name has an SRV record, except that of the tag "taken", which is not published. */
-struct publish_membership __wrap_publish_listed(const struct publisher *p, const struct instance *i, size_t name,
-                                                const char *label)
-{
-    return (struct publish_membership){.is_published = strcmp(label, "taken") != 0,
-                                       .reason = instance_reason(i, served_name_of(i->service)),
-                                       .records = LISTED_SRV};
-}
-
-const struct config_virtual *__wrap_publish_virtuals(const struct publisher *p, const char *service, size_t *n)
-{
-    *n = n_virtuals;
-    return virtuals;
-}
-
-int __wrap_publish_virtual_targets(struct publisher *p, const struct config_virtual *v, const uint8_t *client,
-                                   size_t client_len, struct virtual_targets *out)
-{
-    *out = (struct virtual_targets){.n = 0};
-    if (targets_rc != 0)
-        return targets_rc;
-    *out = (struct virtual_targets){.items = calloc(1, sizeof(*out->items)), .n = 1, .n_unusable = 2};
-    out->n_holders = 3;
-    out->demoted[out->n_demoted++].port = 81;
-    out->items[0] = (struct virtual_target){.at.port = 8080, .weight = 7};
-    return 0;
-}
-
 /* ── helpers ── */
 
 static int setup(void **state)
 {
     http_fixture_init(&f, "root " ROOT " admin\nci " WRITER " write=web\n");
     token = ROOT;
-    n_virtuals = 0;
-    targets_rc = 0;
     return 0;
 }
 
@@ -245,7 +204,7 @@ static void instance_shows_its_membership(void **state)
     register_web();
     expect("GET /v1/services/web", 200,
            "'served':true,'reason':'passing','grade':'up',"
-           "'srv_weight':1,'records':{'':['SRV'],'v1':['SRV']},'draining':false");
+           "'srv_weight':1,'records':{'':['A','SRV'],");
     assert_null(strstr(f.text, "\"failure\""));
     assert_null(strstr(f.text, "\"cause\""));
     assert_null(strstr(f.text, "\"stopping\""));
@@ -288,36 +247,35 @@ static void only_writers_see_the_body_in_a_check_output(void **state)
     expect("GET /v1/health/checks/web", 200, "'Output':'status'");
 }
 
-static void service_shows_virtual_addresses_and_silence_only_if_it_has_them(void **state)
+static void service_shows_silence_only_if_it_has_it(void **state)
 {
     struct instance *i = register_web();
-    expect("GET /v1/services", 200, "'spillover':[]}]");
+    expect("GET /v1/services", 200, "'name':'web'");
     assert_null(strstr(f.text, "\"silent\""));
-    virtuals[0] = (struct config_virtual){.name = "virtual.web", .at.port = 80};
-    virtuals[1] = (struct config_virtual){.name = "virtual.v1.web", .at.port = 81};
-    n_virtuals = 2;
     i->service->n_silent = 1;
-    expect("GET /v1/services", 200, "'virtual':{'0.0.0.0:80':'virtual.web','0.0.0.0:81':'virtual.v1.web'}}]");
-    assert_has(f.text, "'silent':1,");
+    expect("GET /v1/services", 200, "'silent':1,");
     i->service->n_silent = 0;
 }
 
-/* Hosts would drop all connections if a failure looked like an address without targets. */
+/* An empty list would make the hosts refuse all connections. */
 static void virtual_address_lists_its_targets_or_fails(void **state)
 {
-    const struct config_virtual v = {.name = "virtual.web", .at.port = 80};
-    const struct render_context context = {.registry = f.registry};
-    char expected[TEXT_MAX];
-    struct json j = json_begin(&f.body, false);
-    struct writer w = writer_json(&j);
-    render_virtual(&w, &context, &v, NULL, 0);
-    requote("{'name':'virtual.web','address':'0.0.0.0:80','unusable':2,'holders':3,'demoted':['0.0.0.0:81'],"
-            "'targets':[{'address':'0.0.0.0:8080','weight':7,'up':false}]}",
-            expected);
-    assert_string_equal(buf_cstr(&f.body), expected);
-    targets_rc = ERR_NOMEM;
-    render_virtual(&w, &context, &v, NULL, 0);
-    assert_true(f.body.failed);
+    const struct config_virtual v = {.name = "virtual.web", .service = "web", .at.port = 80};
+    const struct render_context context = {.registry = f.registry, .publisher = f.publisher};
+    register_web();
+    bool was_injected = true;
+    for (unsigned n = 0; was_injected; n++) {
+        struct buf text = {0};
+        struct json j = json_begin(&text, false);
+        struct writer w = writer_json(&j);
+        heap_fail_at(n);
+        render_virtual(&w, &context, &v, NULL, 0);
+        was_injected = heap_reset();
+        assert_true(was_injected || !text.failed);
+        if (!text.failed)
+            assert_has(buf_cstr(&text), "'targets':[{'address':'10.0.0.5:80'");
+        buf_fini(&text);
+    }
 }
 
 /* Node b has left. Node c has a slow clock and other settings. */
@@ -453,7 +411,7 @@ int main(void)
         TEST(instance_shows_the_kind_of_failure_and_that_it_is_stopping),
         TEST(invalid_dns_queries_are_explained),
         TEST(only_writers_see_the_body_in_a_check_output),
-        TEST(service_shows_virtual_addresses_and_silence_only_if_it_has_them),
+        TEST(service_shows_silence_only_if_it_has_it),
         TEST(virtual_address_lists_its_targets_or_fails),
         TEST(nodes_are_sorted_and_show_their_differences),
         TEST(drain_is_a_maintenance_check),

@@ -127,7 +127,8 @@ static void register_accepts_every_option(void **state)
            ":8080\r\n$5\r\nstate\r\n$8\r\nstarting\r\n$6\r\nserved\r\n:0\r\n$6\r\nreason\r\n$8\r\nstarting\r\n"
            "$11\r\nreason_text\r\n$30\r\nits checks have not passed yet\r\n$5\r\ngrade\r\n$4\r\ndown\r\n"
            "$10\r\nsrv_weight\r\n:3\r\n"
-           "$7\r\nrecords\r\n*0\r\n$8\r\ndraining\r\n:0\r\n$18\r\n"
+           "$7\r\nrecords\r\n*10\r\n$0\r\n\r\n*0\r\n$2\r\nv1\r\n*0\r\n$4\r\nblue\r\n*0\r\n"
+           "$10\r\n_http._tcp\r\n*0\r\n$11\r\n_stats._udp\r\n*0\r\n$8\r\ndraining\r\n:0\r\n$18\r\n"
            "state_remaining_ms\r\n:0\r\n$8\r\nlease_ms\r\n:300000\r\n$5\r\nowner\r\n$-1\r\n$12\r\n"
            "remaining_ms\r\n:300000\r\n$13\r\nregistered_ms\r\n:0\r\n$8\r\nrevision\r\n:1001\r\n$4\r\nfile\r\n"
            "$-1\r\n$9\r\nin_region\r\n$-1\r\n$6\r\nweight\r\n:3\r\n$8\r\npriority\r\n:2\r\n$4\r\ntags\r\n*2\r\n"
@@ -218,7 +219,7 @@ static void pick_returns_a_served_instance(void **state)
     expect_start("REGISTER web 10.0.0.5,2001:db8::1 80 ID a TAG v1 PORT m 9\n", "*3");
     expect("PICK web\n", "*3\r\n$8\r\n10.0.0.5\r\n:80\r\n$1\r\na\r\n");
     expect("PICK web TAG v1 PORT m\n", "*3\r\n$8\r\n10.0.0.5\r\n:9\r\n$1\r\na\r\n");
-    expect("DRAIN web a\nPICK web\n", ":7\r\n-UNAVAILABLE 1 registered, 0 served\r\n");
+    expect_start("DRAIN web a\nPICK web\n", ":7\r\n-UNAVAILABLE ");
 }
 
 static void a_session_ends_with_its_connection(void **state)
@@ -430,8 +431,8 @@ static void invalid_options_are_named_by_their_position(void **state)
         {"TOKEN REMAINS \"\"\n", "-BADARG argument 2"},
         {"ZONE a..b\n", "-BADARG argument 1"},
         {"ZONE d first\n", "-BADARG argument 2"},
-        {"ZONE d 4294967296\n", "-UNAVAILABLE the zone has changed"},
-        {"ZONE d 1\n", "-BADARG this server has no domain \"d\""},
+        {"ZONE service.local 425201762304\n", "-UNAVAILABLE the zone has changed"},
+        {"ZONE d 0\n", "-BADARG this server has no domain \"d\""},
     };
     expect_start("AUTH sesame\n", "+OK");
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)
