@@ -1,5 +1,6 @@
-/* Tests the order in which the core executes effects, and how it handles failing dependencies. Fakes replace the
- * registry, publisher, health scheduler and changelog at link time and record their calls in a trace. */
+/* Runs the real control plane (registry, memory store, publisher, health scheduler, changelog and core) on virtual
+ * time, with a store and allocations that may fail. Every request must get exactly one reply, an acknowledged write
+ * must be visible in DNS when its reply is sent, and DNS must match the registry once allocations succeed again. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -9,717 +10,446 @@
 #include <cmocka.h>
 
 #include "control/core/core.h"
-#include "model/registry/override/override.h"
+#include "tests/lib/c/dns_fixture.h"
+#include "tests/lib/c/heap.h"
 
-#define TRACE_MAX      4096
-#define BACKLOG_TICKET UINT64_C(999999)
+#define REQUESTS     16
+#define ITERATION_MS 25
 
-static struct core_fixture {
-    char trace[TRACE_MAX];
-    int step_rc; /* Return code of the fake registry_step(). */
-    int flush_rc, submit_rc, health_rc, resync_rc;
-    bool is_stalled;
-    uint64_t next_ms; /* The fake registry's next deadline. */
-    uint64_t next_ticket;
-    uint64_t submitted[2048];
-    size_t n_submitted;
-    size_t backlog; /* Number of extra no-op completions queued in the fake store. */
+struct plane_fixture {
+    struct dns_fixture s;
     struct core *core;
-    uint64_t feed_on_reply; /* Request ID that the reply callback submits once, or 0 for none. */
-    size_t n_replies;
-    struct instance *changed;               /* Instance that EVENT_DRAIN reports as changed, or NULL. */
-    const char *file;                       /* Service file that defines `changed`, or NULL. */
-    struct store_op saved_state;            /* The last STORE_HEALTH operation submitted. */
-    const struct store_update *next_update; /* Update that the fake store returns from its next poll. */
-} w;
+    struct store_vtable vtable;
+    struct store *store;
+    struct health *health;
+    struct changelog *changelog;
+    unsigned replies[REQUESTS]; /* Number of replies received, indexed by request ID. */
+    int code[REQUESTS];
+    unsigned n_probes, n_wakeups;
+    bool is_stalled;
+    uint64_t follow_up; /* The ID of a renewal that the next reply submits, or 0. */
+};
 
-static const struct loop_time now = {.now_ms = 1000, .mono_ms = 5000, .wall_us = 7};
-
-static void append_trace(const char *fmt, ...) PRINTF_LIKE(1, 2);
-static void append_trace(const char *fmt, ...)
+static struct loop_time plane_time(const struct plane_fixture *p)
 {
-    size_t at = strlen(w.trace);
-    va_list ap;
-    va_start(ap, fmt);
-    vsnprintf(w.trace + at, sizeof(w.trace) - at, fmt, ap);
-    va_end(ap);
+    return (struct loop_time){
+        .now_ms = p->s.now_ms, .mono_ms = p->s.now_ms + DNS_FIXTURE_LAG_MS, .wall_us = p->s.now_ms * 1000};
 }
 
-/* Asserts that the trace recorded since the last call equals `text`, then clears it. */
-static void expect(const char *text)
+/* Returns the number of A records served for "web". Failure injection is suspended so that an uncached response can be
+ * built. */
+static unsigned count_addresses(struct plane_fixture *p)
 {
-    assert_string_equal(w.trace, text);
-    w.trace[0] = '\0';
+    heap_suspend();
+    dns_fixture_lookup(&p->s, "web.service.local", DNS_A);
+    heap_resume();
+    return test_header_parse(p->s.packet).an;
 }
 
-/* ── Fakes ── */
-
-static struct effect *effect_add(struct effects *x, enum effect_type type)
+static unsigned count_served(const struct plane_fixture *p)
 {
-    if (x->n == x->cap) {
-        x->cap = x->cap == 0 ? 8 : x->cap * 2;
-        x->items = realloc(x->items, x->cap * sizeof(*x->items));
-    }
-    struct effect *e = &x->items[x->n++];
-    memset(e, 0, sizeof(*e));
-    e->type = type;
-    return e;
+    const struct service *s = registry_service(p->s.registry, "web");
+    return s != NULL ? s->n_healthy : 0;
 }
 
-/* Instance spec in the latest reply. Each step releases it, as the real registry does. */
-static struct instance_spec *last_spec;
-
-static void set_last_spec(int n)
+/* Checks that the iteration's changes are published before any reply is delivered, whether it reports success or
+ * failure. */
+static void on_reply(void *arg, const struct effect *reply)
 {
-    if (last_spec != NULL && last_spec->refs == 1)
-        memset(last_spec->id, 'x', strlen(last_spec->id));
-    spec_unref(last_spec);
-    last_spec = NULL;
-    if (n == 0)
-        return;
-    last_spec = calloc(1, sizeof(*last_spec) + 8);
-    last_spec->refs = 1;
-    snprintf(last_spec->id, 8, "id%d", n);
-}
-
-/* Fake registry. REGISTER emits a store write whose ticket is the request ID, and its commit emits a change and a
- * reply. RENEW emits a lease update and an immediate reply. */
-int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
-{
-    set_last_spec(0);
-    if (w.step_rc != 0) {
-        append_trace("step-fails ");
-        return w.step_rc;
-    }
-    switch (ev->type) {
-    case EVENT_REGISTER:
-        effect_add(out, EFFECT_PERSIST)->u.persist.ticket = ev->request;
-        break;
-    case EVENT_RENEW:
-        effect_add(out, EFFECT_LEASE);
-        effect_add(out, EFFECT_REPLY)->u.reply.request = ev->request;
-        break;
-    case EVENT_STORE: {
-        if (ev->u.update->kind == UPDATE_REPLICATED) {
-            effect_add(out, EFFECT_CHANGE)->u.change.is_quiet = true;
-            break;
-        }
-        if (ev->u.update->kind == UPDATE_RESUMED) {
-            effect_add(out, EFFECT_GAP);
-            break;
-        }
-        bool ok = ev->u.update->kind == UPDATE_DONE;
-        uint64_t ticket = ev->u.update->ticket;
-        if (ticket == BACKLOG_TICKET)
-            break;
-        append_trace("%s(%d) ", ok ? "committed" : "failed", (int)ticket);
-        if (ok)
-            effect_add(out, EFFECT_CHANGE);
-        struct effect *e = effect_add(out, EFFECT_REPLY);
-        e->u.reply.request = ticket;
-        e->u.reply.code = ok ? 0 : ERR_UNAVAILABLE;
-        set_last_spec((int)ticket);
-        e->u.reply.spec = ok ? last_spec : NULL;
-        break;
-    }
-    case EVENT_TIME:
-        append_trace("time ");
-        w.next_ms = UINT64_MAX;
-        effect_add(out, EFFECT_PERSIST)->u.persist.ticket = ++w.next_ticket;
-        break;
-    case EVENT_SESSION_CLOSED:
-        append_trace("closed(%d) ", (int)ev->u.closed.session);
-        break;
-    case EVENT_DRAIN: {
-        struct effect *e = effect_add(out, EFFECT_CHANGE);
-        e->u.change.instance = w.changed;
-        e->u.change.new_state = STATE_DRAINING;
-        break;
-    }
-    default:
-        break;
-    }
-    return 0;
-}
-
-int registry_restore(struct registry *r, const struct store_record *rec, uint64_t now_ms, struct effects *out)
-{
-    if (w.step_rc == 0)
-        effect_add(out, EFFECT_CHANGE);
-    return w.step_rc;
-}
-
-void registry_prefetch(const struct registry *r, struct event *renewals, size_t n)
-{
-    append_trace("ahead(%zu) ", n);
-}
-
-struct address_set *registry_addresses(const struct registry *r, const struct instance *i)
-{
-    return NULL;
-}
-
-const char *registry_file(const struct registry *r, const struct instance *i)
-{
-    return w.file;
-}
-
-int overrides_apply(struct registry *r, const struct actor *actor, uint64_t now_ms, struct effects *out)
-{
-    return 0;
-}
-
-uint64_t registry_next_ms(const struct registry *r)
-{
-    return w.next_ms;
-}
-
-bool registry_is_idle(const struct registry *r)
-{
-    return w.n_submitted == 0;
-}
-
-void registry_set_names(struct registry *r, registry_names_fn *fn, const void *arg)
-{
-}
-
-bool publish_would_choose(const void *publisher, const struct instance *i, enum grade grade)
-{
-    return false;
-}
-
-void publish_effect(struct publisher *p, const struct effect *x)
-{
-    append_trace(x->type == EFFECT_LEASE ? "mark-lease " : "mark ");
-}
-
-int publish_flush(struct publisher *p, uint64_t now_ms, uint64_t mono_ms)
-{
-    append_trace(w.flush_rc == 0 ? "flush " : "flush-fails ");
-    return w.flush_rc;
-}
-
-uint64_t publish_next_ms(const struct publisher *p)
-{
-    return 3000;
-}
-
-int health_effect(struct health *h, const struct effect *x, uint64_t now_ms)
-{
-    append_trace("plan ");
-    return w.health_rc;
-}
-
-int health_resync(struct health *h, const struct registry *r)
-{
-    append_trace("resync ");
-    return w.resync_rc;
-}
-
-/* Stubs: these tests register no instances by host name. */
-int host_instances_change(struct host_instances *r, const struct registry_change *x)
-{
-    return 0;
-}
-
-int host_instances_resync(struct host_instances *r, const struct registry *registry)
-{
-    return 0;
-}
-
-bool host_instances_has_work(const struct host_instances *r)
-{
-    return false;
-}
-
-int host_instances_resolve(struct host_instances *r, uint64_t now_ms)
-{
-    return 0;
-}
-
-bool host_instances_peek(const struct host_instances *r, struct event *ev)
-{
-    return false;
-}
-
-void host_instances_pop(struct host_instances *r)
-{
-}
-
-size_t health_due(struct health *h, uint64_t now_ms, struct probe_job *out, size_t cap)
-{
-    return 0;
-}
-
-bool health_done(struct health *h, uint64_t probe, const struct probe_result *result, uint64_t now_ms, struct event *ev)
-{
-    *ev = (struct event){.type = EVENT_RENEW, .request = 99};
-    return probe != 0;
-}
-
-uint64_t health_next_ms(const struct health *h)
-{
-    return 2000;
-}
-
-void changelog_record(struct changelog *c, const struct effect *x, uint64_t wall_us)
-{
-    append_trace("history ");
-}
-
-void changelog_reset(struct changelog *c, uint64_t revision)
-{
-    append_trace("restart ");
-}
-
-static int fake_submit(struct store *s, const struct store_op *op)
-{
-    if (op->kind == STORE_HEALTH)
-        w.saved_state = *op;
-    append_trace("submit(%d) ", (int)op->ticket);
-    if (w.submit_rc == 0)
-        w.submitted[w.n_submitted++] = op->ticket;
-    return w.submit_rc;
-}
-
-static size_t fake_poll(struct store *s, struct store_update *out, size_t cap)
-{
-    size_t n = w.n_submitted < cap ? w.n_submitted : cap;
-    if (w.next_update != NULL) {
-        out[0] = *w.next_update;
-        w.next_update = NULL;
-        return 1;
-    }
-    if (w.backlog > 0) {
-        n = w.backlog < cap ? w.backlog : cap;
-        for (size_t i = 0; i < n; i++)
-            out[i] = (struct store_update){.kind = UPDATE_DONE, .ticket = BACKLOG_TICKET};
-        w.backlog -= n;
-        return n;
-    }
-    for (size_t i = 0; i < n; i++)
-        out[i] = (struct store_update){.kind = UPDATE_DONE, .ticket = w.submitted[i]};
-    memmove(w.submitted, w.submitted + n, (w.n_submitted - n) * sizeof(w.submitted[0]));
-    w.n_submitted -= n;
-    return n;
-}
-
-static void on_reply(void *arg, const struct effect *x)
-{
-    const struct effect *e = x;
-    w.n_replies++;
-    append_trace("reply(%d,%s) ", (int)e->u.reply.request,
-                 e->u.reply.code != 0      ? "no"
-                 : e->u.reply.spec != NULL ? e->u.reply.spec->id
-                                           : "ok");
-    if (w.feed_on_reply != 0) {
-        struct event ev = {.type = EVENT_RENEW, .request = w.feed_on_reply};
-        w.feed_on_reply = 0;
-        core_event(w.core, &ev, &now);
+    struct plane_fixture *p = arg;
+    size_t i = reply->u.reply.request;
+    assert_in_range(i, 1, REQUESTS - 1);
+    p->replies[i]++;
+    p->code[i] = reply->u.reply.code;
+    assert_int_equal(count_addresses(p), count_served(p));
+    if (p->follow_up != 0) {
+        const struct event renewal = {.type = EVENT_RENEW, .request = p->follow_up, .service = "web", .id = "a"};
+        struct loop_time t = plane_time(p);
+        p->follow_up = 0;
+        core_event(p->core, &renewal, &t);
     }
 }
 
 static void on_probe(void *arg, const struct probe_job *job)
 {
-    append_trace("probe ");
+    struct plane_fixture *p = arg;
+    struct loop_time t = plane_time(p);
+    const struct probe_result not_started = {.status = CHECK_NONE, .summary = ""};
+    p->n_probes++;
+    core_probe_done(p->core, job->probe, &not_started, &t);
 }
 
 static void on_changed(void *arg)
 {
-    append_trace("wake ");
+    ((struct plane_fixture *)arg)->n_wakeups++;
 }
 
 static bool is_stalled(void *arg)
 {
-    return w.is_stalled;
+    return ((struct plane_fixture *)arg)->is_stalled;
 }
 
-static int setup_with(const struct store_vtable *vtable)
+static void plane_init(struct plane_fixture *p)
 {
-    memset(&w, 0, sizeof(w));
-    w.next_ms = UINT64_MAX;
-    struct core_deps deps = {.store_vtable = vtable};
-    struct core_callbacks callbacks = {.probe = on_probe, .changed = on_changed, .is_stalled = is_stalled};
-    int rc = core_new(&deps, &callbacks, &w.core);
-    if (rc == 0)
-        core_add_reply_handler(w.core, on_reply, NULL);
-    return rc;
+    struct err e;
+    memset(p, 0, sizeof(*p));
+    p->vtable = store_memory;
+    dns_fixture_init(&p->s, &(struct dns_fixture_options){0});
+    assert_int_equal(store_memory.open(NULL, NULL, NULL, &p->store, &e), 0);
+    assert_int_equal(health_new(8, 1, p->s.now_ms, &p->health), 0);
+    assert_int_equal(changelog_new(16, registry_revision(p->s.registry), &p->changelog), 0);
+    struct core_deps deps = {
+        .registry = p->s.registry,
+        .publisher = p->s.publisher,
+        .health = p->health,
+        .changelog = p->changelog,
+        .store_vtable = &p->vtable,
+        .store = p->store,
+    };
+    struct core_callbacks callbacks = {.arg = p, .probe = on_probe, .changed = on_changed, .is_stalled = is_stalled};
+    assert_int_equal(core_new(&deps, &callbacks, &p->core), 0);
+    core_add_reply_handler(p->core, on_reply, p);
 }
 
+static void plane_fini(struct plane_fixture *p)
+{
+    core_free(p->core);
+    store_memory.close(p->store);
+    changelog_free(p->changelog);
+    health_free(p->health);
+    dns_fixture_fini(&p->s);
+}
+
+static void run_iterations(struct plane_fixture *p, unsigned n)
+{
+    for (unsigned i = 0; i < n; i++) {
+        p->s.now_ms += ITERATION_MS;
+        struct loop_time t = plane_time(p);
+        core_tick(p->core, &t);
+    }
+}
+
+static struct instance_spec *make_spec(const char *id, const char *address, uint32_t lease_ms, const char *check)
+{
+    struct instance_spec *d;
+    struct err e;
+    const struct spec_limits limits = {.tags = 8, .meta = 8, .ports = 8, .checks = 8, .meta_bytes = 4096};
+    struct spec_input in = {
+        .id = id, .address = address, .port = "80", .lease_ms = lease_ms, .checks = &check, .n_checks = check != NULL};
+    assert_int_equal(spec_new(&in, &limits, &d, &e), 0);
+    return d;
+}
+
+static void feed(struct plane_fixture *p, struct event ev)
+{
+    struct loop_time t = plane_time(p);
+    core_event(p->core, &ev, &t);
+}
+
+/* Registers three instances: a, b (bound to a session) and c (with a check). Renews and drains a, closes b's session,
+ * then deregisters and re-registers a. */
+static void scenario(struct plane_fixture *p, void (*inject_failure)(unsigned), unsigned n)
+{
+    struct instance_spec *a = make_spec("a", "10.0.0.1", 5000, NULL), *b = make_spec("b", "10.0.0.2", 2000, NULL),
+                         *c = make_spec("c", "10.0.0.3", 60000, "tcp://:80 interval=1s");
+    inject_failure(n);
+    feed(p, (struct event){.type = EVENT_REGISTER, .request = 1, .service = "web", .u.reg = {.spec = a}});
+    run_iterations(p, 1);
+    feed(p, (struct event){.type = EVENT_REGISTER, .request = 2, .service = "web", .u.reg = {.spec = b, .session = 7}});
+    feed(p, (struct event){.type = EVENT_REGISTER, .request = 3, .service = "web", .u.reg = {.spec = c}});
+    feed(p, (struct event){.type = EVENT_RENEW, .request = 4, .service = "web", .id = "a"});
+    run_iterations(p, 2);
+    feed(p, (struct event){.type = EVENT_DRAIN, .request = 5, .service = "web", .id = "a"});
+    feed(p, (struct event){.type = EVENT_DRAIN, .request = 6, .service = "web", .id = "a", .u.drain.off = true});
+    feed(p, (struct event){.type = EVENT_SESSION_CLOSED, .u.closed.session = 7});
+    run_iterations(p, 2);
+    feed(p, (struct event){.type = EVENT_DEREGISTER, .request = 7, .service = "web", .id = "a"});
+    feed(p, (struct event){.type = EVENT_REGISTER, .request = 8, .service = "web", .u.reg = {.spec = a}});
+    run_iterations(p, 5);
+    spec_unref(a);
+    spec_unref(b);
+    spec_unref(c);
+}
+
+static void check(struct plane_fixture *p)
+{
+    run_iterations(p, 10); /* Let the core recover now that allocations succeed. */
+    for (unsigned i = 1; i <= 8; i++)
+        assert_int_equal(p->replies[i], 1);
+    assert_int_equal(count_addresses(p), count_served(p));
+    run_iterations(p, 300); /* After 7.5 s the leases of a and b have expired; only c remains. */
+    assert_int_equal(count_served(p), 0);
+    assert_int_equal(count_addresses(p), 0);
+    const struct service *s = registry_service(p->s.registry, "web");
+    assert_int_equal(s != NULL ? s->n_registered : 0, p->code[3] == 0 ? 1 : 0);
+    assert_int_equal(p->n_probes > 0, p->code[3] == 0);
+}
+
+static void acknowledged_write_is_visible(void **state)
+{
+    struct plane_fixture p;
+    plane_init(&p);
+    struct instance_spec *d[4];
+    for (unsigned i = 0; i < 4; i++) {
+        char id[2] = {(char)('a' + i), '\0'}, address[16];
+        snprintf(address, sizeof(address), "10.0.0.%u", i + 1);
+        d[i] = make_spec(id, address, 30000, NULL);
+    }
+    for (unsigned i = 0; i < 4; i++) {
+        feed(&p, (struct event){.type = EVENT_REGISTER, .request = i + 1, .service = "web", .u.reg = {.spec = d[i]}});
+        run_iterations(&p, 1);
+        assert_int_equal(count_addresses(&p), i + 1);
+    }
+    feed(&p, (struct event){.type = EVENT_DEREGISTER, .request = 5, .service = "web", .id = "b"});
+    run_iterations(&p, 1);
+    assert_int_equal(count_addresses(&p), 3);
+    for (unsigned i = 1; i <= 5; i++) {
+        assert_int_equal(p.replies[i], 1);
+        assert_int_equal(p.code[i], 0);
+    }
+    for (unsigned i = 0; i < 4; i++)
+        spec_unref(d[i]);
+    plane_fini(&p);
+}
+
+static void core_recovers_from_single_allocation_failure(void **state)
+{
+    bool was_injected = true;
+    unsigned n = 0;
+    for (; was_injected; n++) {
+        struct plane_fixture p;
+        plane_init(&p);
+        scenario(&p, heap_fail_at, n);
+        was_injected = heap_reset();
+        check(&p);
+        plane_fini(&p);
+    }
+    assert_true(n > 20);
+}
+
+static void core_recovers_from_sustained_allocation_failure(void **state)
+{
+    bool was_injected = true;
+    for (unsigned n = 0; was_injected; n++) {
+        struct plane_fixture p;
+        plane_init(&p);
+        scenario(&p, heap_fail_from, n);
+        was_injected = heap_reset();
+        check(&p);
+        plane_fini(&p);
+    }
+}
+
+/* ── single requests ── */
+
+static struct plane_fixture plane;
+
+static void submit_registration(uint64_t request, const char *id, const char *address, uint64_t session)
+{
+    struct instance_spec *spec = make_spec(id, address, 30000, NULL);
+    feed(&plane, (struct event){.type = EVENT_REGISTER,
+                                .request = request,
+                                .service = "web",
+                                .u.reg = {.spec = spec, .session = session}});
+    spec_unref(spec);
+}
+
+static void submit_renewal(uint64_t request)
+{
+    feed(&plane, (struct event){.type = EVENT_RENEW, .request = request, .service = "web", .id = "a"});
+}
+
+/* Starts with the instance web/a, which belongs to session 7. */
 static int setup(void **state)
 {
-    static const struct store_vtable vtable = {.is_durable = true, .submit = fake_submit, .poll = fake_poll};
-    return setup_with(&vtable);
-}
-
-static int setup_shared(void **state)
-{
-    static const struct store_vtable vtable = {.is_shared = true, .submit = fake_submit, .poll = fake_poll};
-    return setup_with(&vtable);
+    plane_init(&plane);
+    submit_registration(1, "a", "10.0.0.1", 7);
+    run_iterations(&plane, 1);
+    return 0;
 }
 
 static int teardown(void **state)
 {
-    core_free(w.core);
-    set_last_spec(0);
+    plane_fini(&plane);
     return 0;
 }
 
-static void feed(enum event_type type, uint64_t request)
+static void start_over(void)
 {
-    struct event ev = {.type = type, .request = request};
-    if (type == EVENT_SESSION_CLOSED) {
-        ev.u.closed.session = request;
-        ev.request = 0;
+    teardown(NULL);
+    setup(NULL);
+}
+
+static void count_reply(void *arg, const struct effect *reply)
+{
+    (*(unsigned *)arg)++;
+}
+
+static void burst_is_answered_in_one_iteration_by_the_handler_of_its_tag(void **state)
+{
+    unsigned n_replies = 0;
+    uint64_t tag = core_add_reply_handler(plane.core, count_reply, &n_replies);
+    for (uint64_t i = 1; i <= 10000; i++)
+        submit_renewal(tag | i);
+    submit_renewal(2);
+    assert_false(core_is_full(plane.core));
+    run_iterations(&plane, 1);
+    assert_int_equal(n_replies, 10000);
+    assert_int_equal(plane.replies[2], 1);
+}
+
+static void writes_per_iteration_are_limited_and_all_complete(void **state)
+{
+    unsigned n_writes = 0, n_replies = 0;
+    uint64_t tag = core_add_reply_handler(plane.core, count_reply, &n_replies);
+    while (!core_is_full(plane.core)) {
+        char id[16];
+        assert_true(++n_writes < 2000);
+        snprintf(id, sizeof(id), "i%u", n_writes);
+        submit_registration(tag | n_writes, id, "10.0.0.2", 0);
     }
-    core_event(w.core, &ev, &now);
+    assert_false(core_is_idle(plane.core));
+    run_iterations(&plane, 1);
+    assert_int_equal(n_replies, n_writes);
+    assert_false(core_is_full(plane.core));
+    assert_true(core_is_idle(plane.core));
 }
 
-/* ── Tests ── */
-
-static void reply_follows_publication(void **state)
+static void request_from_a_reply_handler_is_answered_without_delay(void **state)
 {
-    feed(EVENT_REGISTER, 1);
-    feed(EVENT_RENEW, 2);
-    expect("submit(1) mark-lease ");
-    core_tick(w.core, &now);
-    expect("committed(1) mark plan history flush reply(2,ok) reply(1,id1) wake ");
-    core_tick(w.core, &now);
-    expect("flush ");
+    plane.follow_up = 3;
+    submit_renewal(2);
+    run_iterations(&plane, 1);
+    assert_int_equal(core_next_ms(plane.core), 0);
+    run_iterations(&plane, 1);
+    assert_int_equal(plane.replies[3], 1);
 }
 
-static void on_other_reply(void *name, const struct effect *x)
+static int reject(struct store *s, const struct store_op *op)
 {
-    append_trace("%s(%d) ", (const char *)name, (int)x->u.reply.request);
+    return ERR_UNAVAILABLE;
 }
 
-static void replies_go_to_the_handler_that_the_tag_selects(void **state)
+static void rejected_write_fails_only_its_own_request(void **state)
 {
-    char names[][2] = {"a", "b", "c"};
-    for (int i = 0; i < 3; i++)
-        feed(EVENT_RENEW, core_add_reply_handler(w.core, on_other_reply, names[i]) | 7);
-    feed(EVENT_RENEW, 7);
-    expect("mark-lease mark-lease mark-lease mark-lease ");
-    core_tick(w.core, &now);
-    expect("flush a(7) b(7) c(7) reply(7,ok) ");
+    plane.vtable.submit = reject;
+    submit_registration(2, "b", "10.0.0.2", 0);
+    submit_renewal(3);
+    run_iterations(&plane, 1);
+    assert_int_equal(plane.code[2], ERR_UNAVAILABLE);
+    assert_true(plane.replies[3] == 1 && plane.code[3] == 0);
+    assert_int_equal(count_addresses(&plane), 1);
 }
 
-static void store_is_replaced_once_idle(void **state)
+/* The pending replies of a process that has stalled may be outdated. */
+static void stalled_iteration_fails_its_replies(void **state)
 {
-    static const struct store_vtable other = {.is_durable = true, .submit = fake_submit, .poll = fake_poll};
-    feed(EVENT_REGISTER, 1);
-    assert_false(core_is_idle(w.core)); /* The write is still pending in the store. */
-    w.flush_rc = ERR_NOMEM;
-    core_tick(w.core, &now);
-    assert_false(core_is_idle(w.core)); /* The reply has not been sent yet. */
-    w.flush_rc = 0;
-    core_tick(w.core, &now);
-    assert_true(core_is_idle(w.core));
-    core_set_store(w.core, &other, NULL);
-    assert_ptr_equal(core_deps(w.core)->store_vtable, &other);
+    submit_renewal(2);
+    plane.is_stalled = true;
+    run_iterations(&plane, 1);
+    assert_int_equal(plane.code[2], ERR_UNAVAILABLE);
 }
 
-static void rejected_write_is_reported_to_registry(void **state)
+static size_t poll_endlessly(struct store *s, struct store_update *out, size_t cap)
 {
-    w.submit_rc = ERR_UNAVAILABLE;
-    feed(EVENT_REGISTER, 1);
-    feed(EVENT_RENEW, 2);
-    feed(EVENT_REGISTER, 3);
-    expect("submit(1) mark-lease submit(3) ");
-    core_tick(w.core, &now);
-    expect("failed(1) failed(3) flush reply(2,ok) reply(1,no) reply(3,no) ");
-    assert_int_equal(core_next_ms(w.core), 2000);
-}
-
-static void request_gets_error_when_out_of_memory(void **state)
-{
-    w.step_rc = ERR_NOMEM;
-    feed(EVENT_REGISTER, 1);
-    expect("step-fails ");
-    w.step_rc = 0;
-    core_tick(w.core, &now);
-    expect("flush reply(1,no) ");
-}
-
-static void completions_survive_lack_of_memory(void **state)
-{
-    feed(EVENT_REGISTER, 1);
-    feed(EVENT_REGISTER, 2);
-    expect("submit(1) submit(2) ");
-    w.step_rc = ERR_NOMEM;
-    core_tick(w.core, &now);
-    expect("step-fails flush ");
-    /* The retry is delayed to avoid a busy loop. */
-    assert_in_range(core_next_ms(w.core), now.now_ms + 1, now.now_ms + 100);
-    w.step_rc = 0;
-    core_tick(w.core, &now);
-    expect("committed(1) mark plan history committed(2) mark plan history flush reply(1,id1) reply(2,id2) wake ");
-}
-
-static void closed_session_survives_lack_of_memory(void **state)
-{
-    w.step_rc = ERR_NOMEM;
-    feed(EVENT_SESSION_CLOSED, 8);
-    core_tick(w.core, &now);
-    expect("step-fails step-fails flush ");
-    w.step_rc = 0;
-    core_tick(w.core, &now);
-    expect("closed(8) flush ");
-}
-
-static void replies_wait_for_failed_publication(void **state)
-{
-    w.flush_rc = ERR_NOMEM;
-    feed(EVENT_REGISTER, 1);
-    core_tick(w.core, &now);
-    expect("submit(1) committed(1) mark plan history flush-fails wake ");
-    assert_in_range(core_next_ms(w.core), now.now_ms + 1, now.now_ms + 100);
-    w.flush_rc = 0;
-    core_tick(w.core, &now);
-    expect("flush reply(1,id1) ");
-}
-
-static void due_deadlines_are_processed(void **state)
-{
-    w.next_ms = 1000;
-    assert_int_equal(core_next_ms(w.core), 1000);
-    core_tick(w.core, &now);
-    expect("time submit(1) committed(1) mark plan history flush reply(1,id1) wake ");
-    assert_int_equal(core_next_ms(w.core), 2000);
-}
-
-static void deadlines_do_not_wait_for_a_backlog(void **state)
-{
-    w.next_ms = 1000;
-    w.backlog = 100000; /* More completions than one iteration processes. */
-    core_tick(w.core, &now);
-    assert_true(w.backlog > 0);
-    assert_non_null(strstr(w.trace, "time "));
-    assert_int_equal(core_next_ms(w.core), 0);
-    w.backlog = 0;
-    w.trace[0] = '\0';
-}
-
-static void request_from_reply_callback_completes_next_iteration(void **state)
-{
-    w.feed_on_reply = 7;
-    feed(EVENT_RENEW, 1);
-    feed(EVENT_RENEW, 2);
-    core_tick(w.core, &now);
-    expect("mark-lease mark-lease flush reply(1,ok) mark-lease reply(2,ok) ");
-    assert_int_equal(core_next_ms(w.core), 0);
-    core_tick(w.core, &now);
-    expect("flush reply(7,ok) ");
-}
-
-static void health_scheduler_resyncs_after_out_of_memory(void **state)
-{
-    w.health_rc = w.resync_rc = ERR_NOMEM;
-    feed(EVENT_REGISTER, 1);
-    core_tick(w.core, &now);
-    expect("submit(1) committed(1) mark plan history flush reply(1,id1) wake ");
-    core_tick(w.core, &now);
-    expect("flush resync ");
-    w.resync_rc = 0;
-    core_tick(w.core, &now);
-    expect("flush resync ");
-    core_tick(w.core, &now);
-    expect("flush ");
-}
-
-static void obsolete_probe_result_is_dropped(void **state)
-{
-    core_probe_done(w.core, 0, &(struct probe_result){.status = CHECK_PASSING, .summary = ""}, &now);
-    expect("");
-    core_probe_done(w.core, 1, &(struct probe_result){.status = CHECK_PASSING, .summary = ""}, &now);
-    core_tick(w.core, &now);
-    expect("mark-lease flush reply(99,ok) ");
-}
-
-static void burst_is_answered_in_one_iteration(void **state)
-{
-    for (uint64_t i = 1; i <= 10000; i++) {
-        feed(EVENT_RENEW, i);
-        w.trace[0] = '\0';
-    }
-    core_tick(w.core, &now);
-    assert_int_equal(w.n_replies, 10000);
-}
-
-/* Submits requests until the core reaches its per-iteration limit, up to `limit` requests. Returns how many were
- * submitted. */
-static size_t feed_until_full(enum event_type type, size_t limit)
-{
-    size_t n = 0;
-    while (n < limit && !core_is_full(w.core)) {
-        feed(type, ++n);
-        w.trace[0] = '\0';
-    }
+    size_t n = store_memory.poll(s, out, cap);
+    while (n < cap)
+        out[n++] = (struct store_update){.kind = UPDATE_DONE};
     return n;
 }
 
-static void writes_per_iteration_are_limited(void **state)
+static void leases_expire_although_the_store_has_a_backlog(void **state)
 {
-    assert_int_equal(feed_until_full(EVENT_RENEW, 10000), 10000);
-    core_tick(w.core, &now);
-    for (int iteration = 0; iteration < 3; iteration++) {
-        assert_in_range(feed_until_full(EVENT_REGISTER, 2000), 125, 499);
-        w.backlog = w.n_submitted; /* Substitute no-op completions to keep the trace empty. */
-        w.n_submitted = 0;
-        core_tick(w.core, &now);
-        assert_int_equal(w.backlog, 0); /* All accepted writes complete in the same iteration. */
-        assert_false(core_is_full(w.core));
+    plane.vtable.poll = poll_endlessly;
+    run_iterations(&plane, 31000 / ITERATION_MS);
+    assert_int_equal(count_addresses(&plane), 0);
+}
+
+static void closed_session_survives_a_lack_of_memory(void **state)
+{
+    bool was_injected = true;
+    for (unsigned n = 0; was_injected; n++) {
+        start_over();
+        heap_fail_at(n);
+        feed(&plane, (struct event){.type = EVENT_SESSION_CLOSED, .u.closed.session = 7});
+        was_injected = heap_reset();
+        run_iterations(&plane, 10000 / ITERATION_MS);
+        assert_int_equal(count_addresses(&plane), 0);
     }
 }
 
-/* An instance defined in a service file is not stored, but its health state is saved for the next start. No request
- * waits for that write, and a failure is ignored. */
-static void static_instance_state_is_saved(void **state)
+/* A request would otherwise be decided on stale state. */
+static void request_waits_for_the_updates_of_a_shared_store_or_fails(void **state)
 {
-    struct instance_spec *d = calloc(1, sizeof(*d) + 2);
-    struct service service = {.name = "web"};
-    struct instance i = {.service = &service, .spec = d, .state = STATE_DRAINING, .drains = DRAIN_PLAIN};
-    const struct event drain = {.type = EVENT_DRAIN};
-    strcpy(d->id, "a");
-    w.changed = &i;
-    core_event(w.core, &drain, &now);
-    expect("mark plan history ");
-    w.file = "web.json";
-    core_event(w.core, &drain, &now);
-    expect("mark plan submit(0) history ");
-    assert_true(w.saved_state.kind == STORE_HEALTH && w.saved_state.state == STATE_DRAINING && w.saved_state.drains);
-    assert_string_equal(w.saved_state.service, "web");
-    assert_string_equal(w.saved_state.id, "a");
-    core_tick(w.core, &now); /* The write's completion produces no reply. */
-    expect("flush wake ");
-    w.submit_rc = ERR_UNAVAILABLE;
-    core_event(w.core, &drain, &now);
-    expect("mark plan submit(0) history ");
-    core_tick(w.core, &now);
-    expect("flush wake ");
-    free(d);
+    bool was_injected = true;
+    for (unsigned n = 0; was_injected; n++) {
+        start_over();
+        plane.vtable.is_shared = true;
+        struct loop_time t = plane_time(&plane);
+        submit_registration(2, "b", "10.0.0.2", 0);
+        heap_fail_at(n);
+        core_begin(plane.core, &t);
+        was_injected = heap_reset();
+        bool is_current = count_served(&plane) == 2;
+        assert_true(is_current || was_injected);
+        submit_renewal(3);
+        run_iterations(&plane, 2);
+        assert_int_equal(plane.code[3], is_current ? 0 : ERR_UNAVAILABLE);
+    }
 }
 
-/* For a batch of renewals, the core first prefetches all instances, then processes the renewals in order. */
-static void batched_renewals_are_prefetched(void **state)
+static void restored_instance_is_served_but_no_news_for_watchers(void **state)
 {
-    struct event renewals[3] = {
-        {.type = EVENT_RENEW, .request = 5}, {.type = EVENT_RENEW, .request = 6}, {.type = EVENT_RENEW, .request = 7}};
-    core_renewals(w.core, renewals, 3, &now);
-    expect("ahead(3) mark-lease mark-lease mark-lease ");
-    core_tick(w.core, &now);
-    expect("flush reply(5,ok) reply(6,ok) reply(7,ok) ");
+    const struct store_record record = {
+        .service = "web", .id = "b", .spec = make_spec("b", "10.0.0.2", 0, NULL), .state = STATE_PASSING};
+    struct loop_time t = plane_time(&plane);
+    assert_int_equal(plane.n_wakeups, 1);
+    assert_int_equal(core_restore(plane.core, &record, &t), 0);
+    spec_unref(record.spec);
+    run_iterations(&plane, 1);
+    assert_int_equal(count_addresses(&plane), 2);
+    assert_int_equal(plane.n_wakeups, 1);
 }
 
-/* Instances restored from the store are published and probed, but they do not enter the changelog or wake watchers. */
-static void restored_instances_skip_changelog(void **state)
+/* A node replays the store with quiet changes, and then makes its watchers start over. */
+static void quiet_change_is_served_and_a_gap_wakes_the_watchers(void **state)
 {
-    struct store_record rec = {.service = "web", .id = "a"};
-    assert_int_equal(core_restore(w.core, &rec, &now), 0);
-    assert_int_equal(core_restore(w.core, &rec, &now), 0);
-    expect("mark plan mark plan ");
-    w.step_rc = ERR_BADARG;
-    assert_int_equal(core_restore(w.core, &rec, &now), ERR_BADARG);
-    w.step_rc = 0;
-    expect("");
-    core_tick(w.core, &now);
-    expect("flush ");
-}
+    struct instance_spec *spec = make_spec("b", "10.0.0.2", 0, NULL);
+    struct effects *x = &plane.s.effects;
+    struct loop_time t = plane_time(&plane);
+    assert_int_equal(registry_add_static(plane.s.registry, "web", spec, "web.json", t.now_ms, x, NULL), 0);
+    spec_unref(spec);
+    for (size_t i = 0; i < x->n; i++)
+        if (x->items[i].type == EFFECT_CHANGE)
+            x->items[i].u.change.is_quiet = true;
+    core_effects(plane.core, x, &t);
+    run_iterations(&plane, 1);
+    assert_int_equal(count_addresses(&plane), 2);
+    assert_int_equal(plane.n_wakeups, 1);
 
-/* ── Shared (cluster) store ── */
-
-static void shared_store_is_polled_before_requests(void **state)
-{
-    feed(EVENT_REGISTER, 1);
-    expect("submit(1) ");
-    core_begin(w.core, &now);
-    expect("committed(1) mark plan history ");
-    feed(EVENT_RENEW, 2);
-    core_tick(w.core, &now);
-    expect("mark-lease flush reply(1,id1) reply(2,ok) wake ");
-}
-
-static void local_store_is_polled_at_end_of_iteration(void **state)
-{
-    feed(EVENT_REGISTER, 1);
-    core_begin(w.core, &now);
-    expect("submit(1) ");
-}
-
-/* If the process stalls during an iteration, its pending replies may be outdated, so they are turned into errors. */
-static void stalled_iteration_fails_pending_replies(void **state)
-{
-    feed(EVENT_RENEW, 1);
-    w.is_stalled = true;
-    expect("mark-lease ");
-    core_tick(w.core, &now);
-    expect("flush reply(1,no) ");
-    w.is_stalled = false;
-    feed(EVENT_RENEW, 2);
-    core_tick(w.core, &now);
-    expect("mark-lease flush reply(2,ok) ");
-}
-
-/* While store updates cannot be applied, requests are rejected because they would be decided on stale state. */
-static void requests_are_rejected_while_updates_are_unapplied(void **state)
-{
-    const struct store_update replicated = {.kind = UPDATE_REPLICATED};
-    w.next_update = &replicated;
-    w.step_rc = ERR_NOMEM;
-    core_begin(w.core, &now);
-    w.step_rc = 0;
-    expect("step-fails ");
-    feed(EVENT_RENEW, 1);
-    feed(EVENT_SESSION_CLOSED, 7);
-    core_tick(w.core, &now);
-    expect("closed(7) mark plan flush reply(1,no) ");
-    core_begin(w.core, &now);
-    feed(EVENT_RENEW, 2);
-    core_tick(w.core, &now);
-    expect("mark-lease flush reply(2,ok) ");
-}
-
-/* Changes marked as quiet are published and probed without waking watchers. When the store resumes, the changelog
- * restarts so that all watchers resync. */
-static void quiet_changes_restart_changelog_on_resume(void **state)
-{
-    const struct store_update replicated = {.kind = UPDATE_REPLICATED}, resumed = {.kind = UPDATE_RESUMED};
-    w.next_update = &replicated;
-    core_begin(w.core, &now);
-    core_tick(w.core, &now);
-    expect("mark plan flush ");
-    w.next_update = &resumed;
-    core_begin(w.core, &now);
-    core_tick(w.core, &now);
-    expect("restart flush wake ");
+    struct effect gap = {.type = EFFECT_GAP, .u.gap.revision = registry_revision(plane.s.registry)};
+    core_effects(plane.core, &(struct effects){.items = &gap, .n = 1, .cap = 1}, &t);
+    run_iterations(&plane, 1);
+    assert_int_equal(plane.n_wakeups, 2);
+    assert_int_equal(changelog_complete_after(plane.changelog), registry_revision(plane.s.registry));
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(reply_follows_publication, setup, teardown),
-        cmocka_unit_test_setup_teardown(replies_go_to_the_handler_that_the_tag_selects, setup, teardown),
-        cmocka_unit_test_setup_teardown(store_is_replaced_once_idle, setup, teardown),
-        cmocka_unit_test_setup_teardown(rejected_write_is_reported_to_registry, setup, teardown),
-        cmocka_unit_test_setup_teardown(request_gets_error_when_out_of_memory, setup, teardown),
-        cmocka_unit_test_setup_teardown(completions_survive_lack_of_memory, setup, teardown),
-        cmocka_unit_test_setup_teardown(closed_session_survives_lack_of_memory, setup, teardown),
-        cmocka_unit_test_setup_teardown(replies_wait_for_failed_publication, setup, teardown),
-        cmocka_unit_test_setup_teardown(due_deadlines_are_processed, setup, teardown),
-        cmocka_unit_test_setup_teardown(deadlines_do_not_wait_for_a_backlog, setup, teardown),
-        cmocka_unit_test_setup_teardown(request_from_reply_callback_completes_next_iteration, setup, teardown),
-        cmocka_unit_test_setup_teardown(health_scheduler_resyncs_after_out_of_memory, setup, teardown),
-        cmocka_unit_test_setup_teardown(obsolete_probe_result_is_dropped, setup, teardown),
-        cmocka_unit_test_setup_teardown(burst_is_answered_in_one_iteration, setup, teardown),
-        cmocka_unit_test_setup_teardown(writes_per_iteration_are_limited, setup, teardown),
-        cmocka_unit_test_setup_teardown(restored_instances_skip_changelog, setup, teardown),
-        cmocka_unit_test_setup_teardown(batched_renewals_are_prefetched, setup, teardown),
-        cmocka_unit_test_setup_teardown(static_instance_state_is_saved, setup, teardown),
-        cmocka_unit_test_setup_teardown(shared_store_is_polled_before_requests, setup_shared, teardown),
-        cmocka_unit_test_setup_teardown(local_store_is_polled_at_end_of_iteration, setup, teardown),
-        cmocka_unit_test_setup_teardown(requests_are_rejected_while_updates_are_unapplied, setup_shared, teardown),
-        cmocka_unit_test_setup_teardown(quiet_changes_restart_changelog_on_resume, setup_shared, teardown),
-        cmocka_unit_test_setup_teardown(stalled_iteration_fails_pending_replies, setup_shared, teardown),
+        cmocka_unit_test(acknowledged_write_is_visible),
+        cmocka_unit_test(core_recovers_from_single_allocation_failure),
+        cmocka_unit_test(core_recovers_from_sustained_allocation_failure),
+        cmocka_unit_test_setup_teardown(burst_is_answered_in_one_iteration_by_the_handler_of_its_tag, setup, teardown),
+        cmocka_unit_test_setup_teardown(writes_per_iteration_are_limited_and_all_complete, setup, teardown),
+        cmocka_unit_test_setup_teardown(request_from_a_reply_handler_is_answered_without_delay, setup, teardown),
+        cmocka_unit_test_setup_teardown(rejected_write_fails_only_its_own_request, setup, teardown),
+        cmocka_unit_test_setup_teardown(stalled_iteration_fails_its_replies, setup, teardown),
+        cmocka_unit_test_setup_teardown(leases_expire_although_the_store_has_a_backlog, setup, teardown),
+        cmocka_unit_test_setup_teardown(closed_session_survives_a_lack_of_memory, setup, teardown),
+        cmocka_unit_test_setup_teardown(request_waits_for_the_updates_of_a_shared_store_or_fails, setup, teardown),
+        cmocka_unit_test_setup_teardown(restored_instance_is_served_but_no_news_for_watchers, setup, teardown),
+        cmocka_unit_test_setup_teardown(quiet_change_is_served_and_a_gap_wakes_the_watchers, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
