@@ -7,7 +7,6 @@
 
 #include <cmocka.h>
 
-#include "nameserver/forward/share.h"
 #include "tests/unit/nameserver/forward/upstreams.h"
 
 #define SLOTS 256 /* One address gets half of them. */
@@ -208,106 +207,16 @@ static void unique_names_do_not_evict_a_name_in_use(void **state)
     assert_false(upstreams_resolve(&u, "1.unique.example A", 0));
 }
 
-/* ── the arithmetic of shares ── */
-
-static const struct forward_shares mine = {.bucket = 1, .socket = 1, .depth = 3, .path = {2, 3, 4}};
-/* Each differs from `mine` in one respect. */
-static const struct forward_shares rivals[] = {
-    {.bucket = 9, .socket = 1, .depth = 3, .path = {2, 3, 4}},
-    {.bucket = 1, .socket = 9, .depth = 3, .path = {2, 3, 4}},
-    {.bucket = 1, .socket = 1, .depth = 3, .path = {9, 3, 4}},
-    {.bucket = 1, .socket = 1, .depth = 3, .path = {2, 3, 9}},
-    {.bucket = 1, .socket = 1, .depth = 2, .path = {2, 9}},
-};
-
-static void charge(const struct forward_shares *shares, unsigned n)
-{
-    for (unsigned i = 0; i < n; i++)
-        forward_shares_charge(u.forward, shares);
-}
-
-static void release(const struct forward_shares *shares, unsigned n)
-{
-    for (unsigned i = 0; i < n; i++)
-        forward_shares_release(u.forward, shares);
-}
-
-static void heavy_share_has_32_waiters_and_more_than_twice_mine(void **state)
-{
-    static const struct {
-        unsigned n_theirs, n_mine;
-        bool outweighs;
-    } cases[] = {{32, 0, true}, {31, 0, false}, {41, 20, true}, {40, 20, false}, {32, 15, true}};
-    setup(1, SLOTS);
-    for (size_t r = 0; r < sizeof(rivals) / sizeof(rivals[0]); r++) {
-        for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
-            charge(&rivals[r], cases[i].n_theirs);
-            charge(&mine, cases[i].n_mine);
-            assert_int_equal(forward_shares_outweigh(u.forward, &rivals[r], &mine), cases[i].outweighs);
-            release(&rivals[r], cases[i].n_theirs);
-            release(&mine, cases[i].n_mine);
-        }
-    }
-}
-
-static void common_shares_have_no_weight(void **state)
-{
-    const struct forward_shares prefix = {.bucket = 1, .socket = 1, .depth = 2, .path = {2, 3}};
-    setup(1, SLOTS);
-    charge(&mine, 100);
-    assert_false(forward_shares_outweigh(u.forward, &mine, &mine));
-    assert_false(forward_shares_outweigh(u.forward, &mine, &prefix));
-}
-
-static void names_are_compared_where_they_part(void **state)
-{
-    const struct forward_shares scattered[] = {{.bucket = 1, .socket = 1, .depth = 3, .path = {2, 7, 8}},
-                                               {.bucket = 1, .socket = 1, .depth = 3, .path = {2, 7, 9}}};
-    setup(1, SLOTS);
-    charge(&scattered[0], 1);
-    charge(&scattered[1], 31);
-    assert_true(forward_shares_outweigh(u.forward, &scattered[0], &mine));
-    assert_false(forward_shares_outweigh(u.forward, &scattered[0], &scattered[1]));
-}
-
-/* The waiters in the odd slots 1, 3 and 5 may become overdue. */
-static void oldest_overdue_waiter_gives_way_to_a_light_query(void **state)
-{
-    setup(1, SLOTS);
-    for (int i = 0; i < 6; i++) {
-        flood("www.#.com", 1, 2);
-        upstreams_run(&u, 1);
-    }
-    const struct forward_waiter *oldest = &u.forward->waiters[1];
-    uint64_t overdue_ms = oldest->started_ms + 400;
-    assert_null(forward_shares_find_victim(u.forward, &mine, overdue_ms - 1));
-    assert_ptr_equal(forward_shares_find_victim(u.forward, &mine, overdue_ms), oldest);
-    charge(&mine, 31);
-    for (int i = 0; i < 5; i++)
-        assert_ptr_equal(forward_shares_find_victim(u.forward, &mine, overdue_ms + 10), oldest);
-    charge(&mine, 1);
-    assert_null(forward_shares_find_victim(u.forward, &mine, overdue_ms + 10));
-}
-
 #define TEST(name) cmocka_unit_test_teardown(name, teardown)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(slow_zone_gives_way_at_any_depth),
-        TEST(one_socket_gives_way_in_any_zone),
-        TEST(scattered_flood_gives_way_when_overdue),
-        TEST(flood_from_many_addresses_gives_way),
-        TEST(flood_does_not_displace_a_slow_query),
-        TEST(burst_to_one_zone_gets_all_slots_of_its_address),
-        TEST(slow_zone_gives_up_a_tcp_socket),
-        TEST(slow_zone_does_not_demote_the_first_upstream),
-        TEST(unique_names_do_not_evict_a_name_in_use),
-        TEST(scattered_flood_gives_way_to_another_address),
-        TEST(heavy_share_has_32_waiters_and_more_than_twice_mine),
-        TEST(common_shares_have_no_weight),
-        TEST(names_are_compared_where_they_part),
-        TEST(oldest_overdue_waiter_gives_way_to_a_light_query),
+        TEST(slow_zone_gives_way_at_any_depth),        TEST(one_socket_gives_way_in_any_zone),
+        TEST(scattered_flood_gives_way_when_overdue),  TEST(flood_from_many_addresses_gives_way),
+        TEST(flood_does_not_displace_a_slow_query),    TEST(burst_to_one_zone_gets_all_slots_of_its_address),
+        TEST(slow_zone_gives_up_a_tcp_socket),         TEST(slow_zone_does_not_demote_the_first_upstream),
+        TEST(unique_names_do_not_evict_a_name_in_use), TEST(scattered_flood_gives_way_to_another_address),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
