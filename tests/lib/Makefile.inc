@@ -3,6 +3,7 @@ http_fixture = tests/lib/c/http_fixture.c tests/lib/c/http_fixture.h
 protocol_fixture = tests/lib/c/protocol_fixture.c tests/lib/c/protocol_fixture.h
 dns_fixture = tests/lib/c/dns_fixture.c tests/lib/c/dns_fixture.h
 source_file = tests/lib/c/source_file.c tests/lib/c/source_file.h
+capture = tests/lib/c/capture.c tests/lib/c/capture.h
 grpc_target = tests/lib/fakes/grpc_target.c tests/lib/fakes/grpc_target.h
 http_target = tests/lib/fakes/http_target.c tests/lib/fakes/http_target.h
 registry_fixture = tests/lib/c/registry_fixture.c tests/lib/c/registry_fixture.h tests/lib/c/registry_fixture_private.h tests/lib/c/registry_fixture_overrides.c \
@@ -13,10 +14,14 @@ etcd_model_sources = tests/lib/fakes/etcd_model.c \
 	tests/lib/c/virtual_time.c tests/lib/c/virtual_time.h
 EXTRA_DIST += tests/lib/c/config_text.h tests/lib/c/sample_result.h tests/lib/fakes/look_up.c tests/lib/fakes/systemctl
 
-# To run libev's timers on virtual time, add $(virtual_timers) to _SOURCES and $(WRAP_TIMERS) to _LDFLAGS.
-virtual_timers = tests/lib/c/virtual_timers.c tests/lib/c/virtual_timers.h
-WRAP_TIMERS = -Wl,--wrap=clock_mono_ms,--wrap=ev_now_update,--wrap=ev_timer_start,--wrap=ev_timer_stop \
-	-Wl,--wrap=ev_timer_again
+# The fakes of the clock and of the log. The second also needs $(WRAP_LOG) in _LDFLAGS.
+fake_clock = tests/lib/fakes/clock.c tests/lib/fakes/clock.h
+fake_log = tests/lib/fakes/log.c tests/lib/fakes/log.h
+WRAP_LOG = -Wl,--wrap=log_event
+
+# To run libev's timers on that clock, add $(virtual_timers) to _SOURCES and $(WRAP_TIMERS) to _LDFLAGS.
+virtual_timers = tests/lib/c/virtual_timers.c tests/lib/c/virtual_timers.h $(fake_clock)
+WRAP_TIMERS = -Wl,--wrap=ev_now_update,--wrap=ev_timer_start,--wrap=ev_timer_stop,--wrap=ev_timer_again
 
 # To inject allocation failures, add $(heap) to _SOURCES and set _LDFLAGS to $(WRAP_HEAP).
 heap = tests/lib/c/heap.c tests/lib/c/heap.h
@@ -24,7 +29,7 @@ WRAP_HEAP = $(AM_LDFLAGS) -Wl,--wrap=malloc -Wl,--wrap=calloc -Wl,--wrap=realloc
 	-Wl,--wrap=strndup -Wl,--wrap=posix_memalign -Wl,--wrap=free
 
 # To run the client on a virtual network, add $(client_network) to _SOURCES and set _LDFLAGS to $(WRAP_CLIENT_NETWORK).
-client_network = tests/lib/fakes/client_network.c tests/lib/fakes/client_network.h
-WRAP_CLIENT_NETWORK = $(AM_LDFLAGS) -Wl,--wrap=clock_mono_ms,--wrap=getaddrinfo,--wrap=freeaddrinfo,--wrap=socket \
+client_network = tests/lib/fakes/client_network.c tests/lib/fakes/client_network.h $(fake_clock)
+WRAP_CLIENT_NETWORK = $(AM_LDFLAGS) -Wl,--wrap=getaddrinfo,--wrap=freeaddrinfo,--wrap=socket \
 	-Wl,--wrap=connect,--wrap=close,--wrap=getsockopt,--wrap=setsockopt,--wrap=getsockname,--wrap=getpeername \
-	-Wl,--wrap=poll,--wrap=__poll_chk
+	-Wl,--wrap=poll,--wrap=__poll_chk,--wrap=ppoll,--wrap=__ppoll_chk,--wrap=sleep,--wrap=nanosleep

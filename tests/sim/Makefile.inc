@@ -40,13 +40,13 @@ tests_sim_test_etcd_model_LDADD = $(PURE_LIBS) $(CMOCKA_LIBS)
 tests_sim_test_cluster_node_SOURCES = tests/sim/test_cluster_node.c tests/sim/lone_node.c tests/sim/lone_node.h \
 	tests/sim/lone_module.c tests/sim/lone_module.h src/daemon/schema.c \
 	tests/sim/scripted_etcd.c tests/sim/scripted_etcd.h tests/sim/trace.c tests/sim/trace.h tests/sim/transcript.c \
-	tests/sim/transcript.h tests/lib/fakes/etcd_store.c tests/lib/fakes/etcd_store.h $(heap)
+	tests/sim/transcript.h tests/lib/fakes/etcd_store.c tests/lib/fakes/etcd_store.h $(heap) $(fake_clock) $(fake_log)
 tests_sim_test_cluster_node_LDADD = $(IO_LIBS)
-tests_sim_test_cluster_node_LDFLAGS = $(WRAP_HEAP) \
+tests_sim_test_cluster_node_LDFLAGS = $(WRAP_HEAP) $(WRAP_LOG) \
 	-Wl,--wrap=etcd_open,--wrap=etcd_client_free,--wrap=etcd_client_check_certificates,--wrap=peers_new \
 	-Wl,--wrap=peers_free,--wrap=peers_flush,--wrap=peers_counts,--wrap=random_u64 \
-	-Wl,--wrap=clock_mono_ms,--wrap=gethostname,--wrap=main_loop_wake,--wrap=main_loop_set_skew \
-	-Wl,--wrap=ev_break,--wrap=sd_notify_send,--wrap=log_event,--wrap=pthread_create \
+	-Wl,--wrap=gethostname,--wrap=main_loop_wake,--wrap=main_loop_set_skew \
+	-Wl,--wrap=ev_break,--wrap=sd_notify_send,--wrap=pthread_create \
 	-Wl,--wrap=pthread_join,--wrap=sqlite_copy_write,--wrap=sqlite_copy_read,--wrap=answer_db_set_view \
 	-Wl,--wrap=publish_nodes,--wrap=alerting_report,--wrap=alerting_check_certificate,--wrap=alerting_load_value \
 	-Wl,--wrap=alerting_notifiers_of,--wrap=digest_write

@@ -4,15 +4,15 @@
 
 #include <errno.h>
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/log.h"
 #include "base/must.h"
 #include "cluster/io/private.h"
 #include "daemon/schema.h"
 #include "tests/lib/c/config_text.h"
+#include "tests/lib/fakes/clock.h"
+#include "tests/lib/fakes/log.h"
 
 #define ROWS_SHOWN 8 /* A snapshot with more rows is traced only with their number. */
 
@@ -88,11 +88,6 @@ FAKE(uint64_t, random_u64, void)
     return 1 + 2 * UINT64_C(0x9e3779b97f4a7c15); /* The seed of lone_node_start, so that the jitter is the same. */
 }
 
-FAKE(uint64_t, clock_mono_ms, void)
-{
-    return LONE_BOOT_MS + node->trace.now_ms + module_world.clock_lead_ms;
-}
-
 FAKE(int, gethostname, char *name, size_t size)
 {
     (void)snprintf(name, size, "a");
@@ -118,18 +113,14 @@ FAKE(void, sd_notify_send, const char *state)
     TRACE(TOPIC_DAEMON, "systemd: %s", strchr(state, '\n') + 1);
 }
 
-FAKE(void, log_event, enum log_level level, const char *event, ...)
+static void trace_log(const char *line)
 {
-    char text[1024] = "";
-    va_list args;
-    va_start(args, event);
-    for (const char *key = va_arg(args, const char *); key != NULL; key = va_arg(args, const char *)) {
-        const char *value = va_arg(args, const char *);
-        if (strcmp(key, "impact") != 0)
-            (void)snprintf(text + strlen(text), sizeof(text) - strlen(text), " %s=%s", key, value);
-    }
-    va_end(args);
-    TRACE(TOPIC_LOG, "%s%s", event, text);
+    TRACE(TOPIC_LOG, "%s", line);
+}
+
+static void set_clock(void)
+{
+    fake_now_ms = LONE_BOOT_MS + node->trace.now_ms + module_world.clock_lead_ms;
 }
 
 /* ── the snapshot file ── */
@@ -291,6 +282,8 @@ int lone_module_start(struct lone_node *n, const char *config, struct err *e)
                                              .lifecycle = &module_world.lifecycle,
                                              .sockets = &sockets,
                                              .hostnet = &hostnet};
+    fake_log_listener = trace_log;
+    set_clock();
     module = calloc(1, cluster_module.size);
     must(module != NULL);
     int rc = cluster_module_start(module, &deps, &(struct module_settings){.config = first_config}, &outputs, e);
@@ -306,6 +299,7 @@ void lone_module_connect(void)
                                                   .publisher = node->publisher,
                                                   .answer_db = node->answer_db,
                                                   .alerting = &alerting};
+    set_clock();
     cluster_module_connect(module, &deps);
 }
 
@@ -332,6 +326,7 @@ void lone_module_event(enum module_event event)
 {
     if (!module_world.is_disk_slow)
         run_thread();
+    set_clock();
     cluster_module.on_event(module, event);
 }
 
@@ -370,6 +365,7 @@ void lone_module_print_status(void)
     const void *cursor = NULL;
     const char *own_token = commands->token_of(commands->arg, "a");
     must(own_token == NULL || commands->knows_token(commands->arg, own_token));
+    set_clock();
     cluster_module.status(module, &status);
     buf_printf(&text, "%s at %s: %s", outputs.name, outputs.ip, status.not_ready != NULL ? status.not_ready : "ready");
     const bool flags[] = {outputs.role->is_leader, status.is_syncing, status.is_leaving, status.has_stalled};

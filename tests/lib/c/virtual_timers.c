@@ -9,20 +9,14 @@
 #define TIMERS_MAX 16
 
 static struct {
-    uint64_t now_ms, due_ms[TIMERS_MAX];
+    uint64_t due_ms[TIMERS_MAX];
     ev_timer *running[TIMERS_MAX];
 } timers;
 
-uint64_t __wrap_clock_mono_ms(void);
 void __wrap_ev_now_update(struct ev_loop *loop);
 void __wrap_ev_timer_start(struct ev_loop *loop, ev_timer *t);
 void __wrap_ev_timer_stop(struct ev_loop *loop, ev_timer *t);
 void __wrap_ev_timer_again(struct ev_loop *loop, ev_timer *t);
-
-uint64_t __wrap_clock_mono_ms(void)
-{
-    return timers.now_ms;
-}
 
 void __wrap_ev_now_update(struct ev_loop *loop)
 {
@@ -37,7 +31,7 @@ void __wrap_ev_timer_start(struct ev_loop *loop, ev_timer *t)
         i++;
     must(i < TIMERS_MAX);
     timers.running[i] = t;
-    timers.due_ms[i] = timers.now_ms + (uint64_t)(t->at * 1000 + 0.5);
+    timers.due_ms[i] = fake_now_ms + (uint64_t)(t->at * 1000 + 0.5);
     t->active = i + 1;
 }
 
@@ -59,7 +53,7 @@ void __wrap_ev_timer_again(struct ev_loop *loop, ev_timer *t)
 void virtual_timers_reset(uint64_t now_ms)
 {
     memset(&timers, 0, sizeof(timers));
-    timers.now_ms = now_ms;
+    fake_now_ms = now_ms;
 }
 
 uint64_t virtual_timers_next_ms(void)
@@ -73,15 +67,15 @@ uint64_t virtual_timers_next_ms(void)
 
 void virtual_timers_advance(uint64_t ms)
 {
-    uint64_t end_ms = timers.now_ms + ms;
+    uint64_t end_ms = fake_now_ms + ms;
     while (virtual_timers_next_ms() <= end_ms) {
-        timers.now_ms = virtual_timers_next_ms();
+        fake_now_ms = virtual_timers_next_ms();
         int i = 0;
-        while (timers.running[i] == NULL || timers.due_ms[i] != timers.now_ms)
+        while (timers.running[i] == NULL || timers.due_ms[i] != fake_now_ms)
             i++;
         ev_timer *t = timers.running[i];
         __wrap_ev_timer_again(NULL, t);
         t->cb(NULL, t, EV_TIMER);
     }
-    timers.now_ms = end_ms;
+    fake_now_ms = end_ms;
 }

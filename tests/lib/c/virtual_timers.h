@@ -1,9 +1,11 @@
-/* Runs libev's timers and clock_mono_ms on virtual time, in a test that is linked with $(WRAP_TIMERS). The timers need
+/* Runs libev's timers on the fake clock, in a test that is linked with $(WRAP_TIMERS). The timers need
  * no event loop, and fire only in virtual_timers_advance. */
 #ifndef TESTS_LIB_C_VIRTUAL_TIMERS_H
 #define TESTS_LIB_C_VIRTUAL_TIMERS_H
 
 #include <stdint.h>
+
+#include "tests/lib/fakes/clock.h"
 
 /* Forgets all timers, and sets the clock. */
 void virtual_timers_reset(uint64_t now_ms);

@@ -4,6 +4,7 @@
 #include "tests/lib/fakes/client_network.h"
 
 #include <arpa/inet.h>
+#include <ctype.h>
 #include <errno.h>
 #include <netdb.h>
 #include <netinet/tcp.h>
@@ -19,7 +20,6 @@
 
 #include "base/array.h"
 #include "base/minmax.h"
-#include "client/reply.h"
 #include "platform/net/tls.h"
 
 #define FIRST_FD  1000
@@ -55,7 +55,8 @@ void net_init(void)
 {
     static const char *const addresses[] = {"192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4"};
     memset(&f, 0, sizeof(f));
-    net = (struct net){.now_ms = NET_START_MS, .interrupt_ms = UINT64_MAX, .task_ms = UINT64_MAX, .lease_s = 30};
+    fake_now_ms = NET_START_MS;
+    net = (struct net){.interrupt_ms = UINT64_MAX, .task_ms = UINT64_MAX, .lease_s = 30};
     for (unsigned i = 0; i < NET_SERVERS; i++)
         net.servers[i] = (struct net_server){.connect_errno = EINPROGRESS,
                                              .handshake_rc = 1,
@@ -92,7 +93,7 @@ static struct connection *connection_of(int fd)
 static void await(struct connection *c, short event, uint32_t delay_ms)
 {
     c->awaited = event;
-    c->ready_ms = net.now_ms + delay_ms;
+    c->ready_ms = fake_now_ms + delay_ms;
 }
 
 static int fail_once(int *error)
@@ -114,6 +115,14 @@ void net_reply_once(const char *pattern, const char *reply)
 {
     net_reply(pattern, reply);
     f.rules[f.n_rules - 1].n_left = 1;
+}
+
+void net_hang_up(void)
+{
+    for (size_t i = 0; i < ARRAY_LEN(f.connections); i++) {
+        f.connections[i].is_closed_by_server = true;
+        await(&f.connections[i], POLLIN, 0);
+    }
 }
 
 static const char *take_reply(const char *entry)
@@ -140,19 +149,29 @@ static void grant(const struct reply *request, struct buf *out)
         buf_puts(out, ":1\r\n");
 }
 
+static void serve_by_test(struct connection *c, const struct reply *request)
+{
+    size_t len = c->replies.len;
+    net.serve(request, &c->replies);
+    c->is_closed_by_server = c->replies.len == len;
+}
+
 static void serve(struct connection *c, const struct reply *request)
 {
     struct buf entry = {0};
     buf_printf(&entry, "%c:", (int)('a' + (c->server - net.servers)));
     for (size_t i = 0; i < request->n; i++)
         buf_printf(&entry, " %s", request->items[i].text);
-    if (strcmp(request->items[0].text, "HELLO") == 0)
+    bool is_hello = strcmp(request->items[0].text, "HELLO") == 0;
+    if (is_hello)
         net.n_hellos++;
     else
         buf_printf(&net.requests, "%s; ", buf_cstr(&entry));
     const char *reply = take_reply(buf_cstr(&entry));
     buf_fini(&entry);
-    if (reply == NULL)
+    if (reply == NULL && net.serve != NULL && !is_hello)
+        serve_by_test(c, request);
+    else if (reply == NULL)
         grant(request, &c->replies);
     else if (strcmp(reply, REPLY_CLOSE) == 0)
         c->is_closed_by_server = true;
@@ -180,8 +199,8 @@ static int read_requests(void *arg, void *out, size_t cap, struct err *e)
 ssize_t transport_write(int fd, struct tls_conn *tls, const void *from, size_t len, struct err *e)
 {
     struct connection *c = connection_of(fd);
-    if (net.now_ms < c->writable_ms) {
-        await(c, POLLOUT, (uint32_t)(c->writable_ms - net.now_ms));
+    if (fake_now_ms < c->writable_ms) {
+        await(c, POLLOUT, (uint32_t)(c->writable_ms - fake_now_ms));
         return 0;
     }
     await(c, POLLIN, c->server->reply_ms);
@@ -202,7 +221,7 @@ ssize_t transport_read(int fd, struct tls_conn *tls, void *to, size_t cap, struc
 {
     struct connection *c = connection_of(fd);
     size_t n = MIN(cap, c->replies.len - c->n_read);
-    if (net.now_ms < c->ready_ms)
+    if (fake_now_ms < c->ready_ms)
         return 0;
     if (n == 0) {
         assert_true(c->is_closed_by_server); /* Otherwise the client awaits a reply to nothing. */
@@ -210,6 +229,8 @@ ssize_t transport_read(int fd, struct tls_conn *tls, void *to, size_t cap, struc
     }
     memcpy(to, c->replies.data + c->n_read, n);
     c->n_read += n;
+    if (c->n_read == c->replies.len && !c->is_closed_by_server)
+        await(c, POLLIN, NEVER);
     return (ssize_t)n;
 }
 
@@ -250,7 +271,7 @@ void tls_close(struct tls_conn *c)
 int tls_handshake(struct tls_conn *c, struct err *e)
 {
     assert_true(is_sigpipe_ignored());
-    if (net.now_ms < c->connection->ready_ms)
+    if (fake_now_ms < c->connection->ready_ms)
         return 0;
     int rc = c->connection->server->handshake_rc;
     return rc > 0 ? rc : err_set(e, rc, "handshake failed");
@@ -263,9 +284,11 @@ bool tls_wants_write(const struct tls_conn *c)
 
 /* ── the system ── */
 
-uint64_t __wrap_clock_mono_ms(void);
+int __real_getaddrinfo(const char *host, const char *port, const struct addrinfo *hints, struct addrinfo **out);
 int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo *hints, struct addrinfo **out);
+void __real_freeaddrinfo(struct addrinfo *all);
 void __wrap_freeaddrinfo(struct addrinfo *all);
+int __real_socket(int family, int type, int protocol);
 int __wrap_socket(int family, int type, int protocol);
 int __wrap_connect(int fd, const struct sockaddr *address, socklen_t len);
 int __real_close(int fd);
@@ -274,18 +297,31 @@ int __wrap_getsockopt(int fd, int level, int name, void *out, socklen_t *len);
 int __wrap_setsockopt(int fd, int level, int name, const void *value, socklen_t len);
 int __wrap_getsockname(int fd, struct sockaddr *out, socklen_t *len);
 int __wrap_getpeername(int fd, struct sockaddr *out, socklen_t *len);
+int __real_poll(struct pollfd *fds, nfds_t n, int timeout_ms);
 int __wrap_poll(struct pollfd *fds, nfds_t n, int timeout_ms);
 int __wrap___poll_chk(struct pollfd *fds, nfds_t n, int timeout_ms, size_t size);
+int __wrap_ppoll(struct pollfd *fds, nfds_t n, const struct timespec *timeout, const sigset_t *mask);
+int __wrap___ppoll_chk(struct pollfd *fds, nfds_t n, const struct timespec *timeout, const sigset_t *mask, size_t size);
+int __wrap_nanosleep(const struct timespec *duration, struct timespec *left);
+unsigned __wrap_sleep(unsigned seconds);
 
-uint64_t __wrap_clock_mono_ms(void)
+static const char *name_of_address(const char *address)
 {
-    return net.now_ms;
+    static const char *const names[NET_SERVERS] = {"a", "b", "c", "d"};
+    for (size_t i = 0; i < NET_SERVERS; i++)
+        if (strcmp(net.servers[i].address, address) == 0)
+            return names[i];
+    return names[0];
 }
 
 /* Every address has the form of a Unix socket's, with the server's name as its path. */
 int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo *hints, struct addrinfo **out)
 {
     static struct sockaddr_un addresses[] = {{AF_INET, "/a"}, {AF_INET, "/b"}, {AF_INET, "/c"}, {AF_INET, "/d"}};
+    if ((hints->ai_flags & AI_NUMERICHOST) != 0)
+        return __real_getaddrinfo(host, port, hints, out);
+    if (isdigit((unsigned char)host[0]))
+        host = name_of_address(host);
     size_t n = strlen(host);
     if (strspn(host, "abcd") < n)
         return EAI_NONAME;
@@ -301,12 +337,20 @@ int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo
 
 void __wrap_freeaddrinfo(struct addrinfo *all)
 {
+    if (all->ai_addrlen != 0) { /* Ours have no length. */
+        __real_freeaddrinfo(all);
+        return;
+    }
     f.n_addresses--;
     free(all);
 }
 
 int __wrap_socket(int family, int type, int protocol)
 {
+    if ((type & ~(SOCK_NONBLOCK | SOCK_CLOEXEC)) == SOCK_DGRAM) { /* Only notifications of systemd are delivered. */
+        errno = EAFNOSUPPORT;
+        return family == AF_UNIX ? __real_socket(family, type, protocol) : -1;
+    }
     if (net.socket_errno != 0)
         return fail_once(&net.socket_errno);
     int i = 0;
@@ -319,11 +363,14 @@ int __wrap_socket(int family, int type, int protocol)
 
 int __wrap_connect(int fd, const struct sockaddr *address, socklen_t len)
 {
+    errno = EBADF;
+    if (fd < 0)
+        return -1;
     struct connection *c = connection_of(fd);
     char name = address->sa_data[1];
     buf_printf(&net.attempts, "%c ", name);
     c->server = &net.servers[name - 'a'];
-    c->writable_ms = net.now_ms + c->server->stall_ms;
+    c->writable_ms = fake_now_ms + c->server->stall_ms;
     await(c, POLLOUT, c->server->connect_ms);
     errno = c->server->connect_errno;
     return errno == 0 ? 0 : -1;
@@ -331,7 +378,7 @@ int __wrap_connect(int fd, const struct sockaddr *address, socklen_t len)
 
 int __wrap_close(int fd)
 {
-    if (fd > 0 && fd < FIRST_FD)
+    if (fd != 0 && fd < FIRST_FD)
         return __real_close(fd);
     struct connection *c = connection_of(fd);
     c->is_open = false;
@@ -389,8 +436,17 @@ static uint64_t ready_ms(const struct pollfd *p)
         return net.interrupt_ms;
     if (p->fd == NET_TASK_FD)
         return net.task_ms;
+    if (p->fd < FIRST_FD)
+        return __real_poll(&(struct pollfd){.fd = p->fd, .events = p->events}, 1, 0) > 0 ? 0 : UINT64_MAX;
     const struct connection *c = connection_of(p->fd);
     return p->events == c->awaited ? c->ready_ms : UINT64_MAX;
+}
+
+static uint64_t first_event_ms(const struct pollfd *fds, nfds_t n, uint64_t deadline_ms)
+{
+    for (size_t i = 0; i < n; i++)
+        deadline_ms = MIN(deadline_ms, ready_ms(&fds[i]));
+    return deadline_ms;
 }
 
 int __wrap_poll(struct pollfd *fds, nfds_t n, int timeout_ms)
@@ -399,14 +455,20 @@ int __wrap_poll(struct pollfd *fds, nfds_t n, int timeout_ms)
     assert_true(f.n_polls < POLLS_MAX);
     if (net.poll_errno != 0)
         return fail_once(&net.poll_errno);
-    uint64_t until_ms = timeout_ms < 0 ? UINT64_MAX : net.now_ms + (uint64_t)timeout_ms;
-    for (size_t i = 0; i < n; i++)
-        until_ms = MIN(until_ms, ready_ms(&fds[i]));
-    net.now_ms = MAX(net.now_ms, until_ms);
+    uint64_t deadline_ms = timeout_ms < 0 ? UINT64_MAX : fake_now_ms + (uint64_t)timeout_ms;
+    for (;;) {
+        uint64_t until_ms = first_event_ms(fds, n, deadline_ms);
+        if (until_ms <= fake_now_ms)
+            break;
+        if (net.on_wait != NULL)
+            net.on_wait(until_ms);
+        else
+            fake_now_ms = until_ms;
+    }
     int n_ready = 0;
     for (size_t i = 0; i < n; i++) {
         fds[i].revents = 0;
-        if (ready_ms(&fds[i]) <= net.now_ms) {
+        if (ready_ms(&fds[i]) <= fake_now_ms) {
             fds[i].revents = fds[i].events;
             n_ready++;
         }
@@ -414,8 +476,30 @@ int __wrap_poll(struct pollfd *fds, nfds_t n, int timeout_ms)
     return n_ready;
 }
 
-/* _FORTIFY_SOURCE may call this instead. */
+int __wrap_ppoll(struct pollfd *fds, nfds_t n, const struct timespec *timeout, const sigset_t *mask)
+{
+    if (timeout == NULL)
+        return __wrap_poll(fds, n, -1);
+    return __wrap_poll(fds, n, (int)(timeout->tv_sec * 1000 + (timeout->tv_nsec + 999999) / 1000000));
+}
+
+int __wrap_nanosleep(const struct timespec *duration, struct timespec *left)
+{
+    return __wrap_ppoll(NULL, 0, duration, NULL);
+}
+
+unsigned __wrap_sleep(unsigned seconds)
+{
+    return (unsigned)__wrap_poll(NULL, 0, (int)seconds * 1000);
+}
+
+/* _FORTIFY_SOURCE may call the next two instead. */
 int __wrap___poll_chk(struct pollfd *fds, nfds_t n, int timeout_ms, size_t size)
 {
     return __wrap_poll(fds, n, timeout_ms);
+}
+
+int __wrap___ppoll_chk(struct pollfd *fds, nfds_t n, const struct timespec *timeout, const sigset_t *mask, size_t size)
+{
+    return __wrap_ppoll(fds, n, timeout, mask);
 }

@@ -1,7 +1,9 @@
-/* The sockets, resolver, TLS and servers that client/client.c sees, on virtual time, which passes only in poll.
+/* The sockets, resolver, TLS and servers that the real client sees. The fake clock advances while the client waits or
+ * sleeps, whichever system call it uses for that.
  *
  * The servers are named a to d. A host name resolves to one address for each of its letters, and "/a" is the Unix
- * socket of a. By default, every server accepts at once and grants every request.
+ * socket of a. An IPv4 address leads to the server that has it, or else to a. By default, every server accepts at once
+ * and grants every request. There is no UDP.
  *
  *     net_a->connect_ms = NEVER;
  *     net_reply("b: RENEW", "-NOLEASE no instance");
@@ -14,6 +16,8 @@
 #include <stdint.h>
 
 #include "base/buf.h"
+#include "client/reply.h"
+#include "tests/lib/fakes/clock.h"
 
 #define NEVER        UINT32_MAX /* as a delay */
 #define NET_START_MS 1000000
@@ -38,7 +42,6 @@ struct net_server {
 
 struct net {
     struct net_server servers[NET_SERVERS];
-    uint64_t now_ms;
     uint64_t interrupt_ms, task_ms; /* when NET_INTERRUPT_FD and NET_TASK_FD become readable */
     unsigned lease_s;               /* what REGISTER grants */
     int poll_errno, socket_errno;   /* fails the next call */
@@ -47,6 +50,10 @@ struct net {
     struct buf requests; /* "a: PING; ", without HELLO */
     size_t n_hellos, n_resets, n_sockets, n_sessions, n_undelayed;
     size_t longest_pipeline;
+    /* If set, answers each request but HELLO that no rule matches. It appends RESP, or nothing to hang up. */
+    void (*serve)(const struct reply *request, struct buf *out);
+    /* If set, a wait calls this until it is over, instead of advancing the clock to `until_ms`. */
+    void (*on_wait)(uint64_t until_ms);
 };
 
 extern struct net net;
@@ -63,6 +70,8 @@ void net_fini(void);
  * rule wins, and NULL restores the default. Borrows both strings. */
 void net_reply(const char *pattern, const char *reply);
 void net_reply_once(const char *pattern, const char *reply);
+/* Makes the servers close all connections. */
+void net_hang_up(void);
 
 /* Compares a log and empties it. */
 #define assert_log(log, expected)                                                                                      \

@@ -21,6 +21,7 @@ struct http_target {
     uint16_t port;
     unsigned connections, requests;
     struct list open;
+    const char *given;
     char last[REQUEST_MAX];
 };
 
@@ -71,6 +72,12 @@ static void conn_send_endless(struct conn *c)
     ev_io_start(c->target->loop, &c->io);
 }
 
+static void conn_send_given(struct conn *c)
+{
+    conn_send(c, c->target->given);
+    conn_close(c);
+}
+
 static const struct {
     const char *path, *reply;
     void (*then)(struct conn *c);
@@ -84,6 +91,7 @@ static const struct {
     {"/huge", "", conn_send_endless},
     {"/close", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", conn_close},
     {"/half", "HTTP/1.1 200 OK\r\nContent-Length: 200\r\n\r\nok", conn_close},
+    {"/given", "", conn_send_given},
     {"/empty", "", conn_close},
     {"/noise", "SSH-2.0-OpenSSH_9.2\r\n", NULL},
 };
@@ -183,6 +191,11 @@ void http_target_free(struct http_target *t)
     ev_io_stop(t->loop, &t->listener);
     close(t->listener.fd);
     free(t);
+}
+
+void http_target_give(struct http_target *t, const char *response)
+{
+    t->given = response;
 }
 
 uint16_t http_target_port(const struct http_target *t)

@@ -5,7 +5,7 @@
  *     /301    301 to /ok           /half    200, closes in the middle of the body
  *     /500    500                  /empty   closes without a response
  *     /slow   never responds       /noise   a response that is not HTTP
- *     /reset  TCP reset */
+ *     /reset  TCP reset            /given   the text of http_target_give, then closes */
 #ifndef TESTS_LIB_FAKES_HTTP_TARGET_H
 #define TESTS_LIB_FAKES_HTTP_TARGET_H
 
@@ -17,6 +17,7 @@ struct http_target;
 /* Listens on loopback. `family` is AF_INET or AF_INET6. Returns NULL if the host does not support that family. */
 struct http_target *http_target_new(struct ev_loop *loop, int family);
 void http_target_free(struct http_target *t);
+void http_target_give(struct http_target *t, const char *response); /* Borrows `response`. */
 uint16_t http_target_port(const struct http_target *t);
 unsigned http_target_connections(const struct http_target *t); /* Number of connections accepted so far. */
 unsigned http_target_requests(const struct http_target *t);

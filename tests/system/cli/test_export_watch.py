@@ -215,6 +215,7 @@ def test_failed_write_is_retried(server):
     register(s, 1)
     with export(s, os.path.join(directory, "hosts"), "--format", "hosts") as p:
         p.wait_error("No such file or directory; retrying")
+        stays(lambda: p.stderr().count("retrying") == 1, 0.4)
         os.mkdir(directory)
         wait_until(lambda: "10.0.0.1" in (read(os.path.join(directory, "hosts")) or ""))
         assert p.terminate() == 0

@@ -336,7 +336,9 @@ def test_a_scoped_token_follows_its_services_and_doctor_names_the_others(site, t
     site.configure(access + SETTINGS)
     site.server.wait_log("event=reloaded")
     assert "Use --token-file FILE" in site.rollcall("doctor", "--token-file", tmp_path / "revoked")
-    site.rules.start("--token-file", tmp_path / "token")
+    site.rules.start("--token-file", tmp_path / "revoked")
+    site.rules.wait_log("NOAUTH")  # Any saved rules need their upkeep, so the command goes on.
+    (tmp_path / "revoked").write_text(TOKEN)
     site.rules.wait_for(WEB)
     assert site.rules.targets(DB) is None
     (status, message), = findings(site, "--token-file", tmp_path / "token", "virtual.primary.db")

@@ -2,6 +2,7 @@
  *
  * A test is a transcript of the requests ("> "), the replies ("< ") and the output. A reply is an error ("-CODE text"),
  * "lost" for a broken connection, or JSON in which ' stands for ". */
+#include <errno.h>
 #include <ifaddrs.h>
 #include <setjmp.h>
 #include <stdarg.h>
@@ -14,141 +15,72 @@
 #include <jansson.h>
 
 #include "base/array.h"
-#include "base/io/file.h"
-#include "base/minmax.h"
 #include "base/xalloc.h"
-#include "cli/doctor/doctor.h"
-#include "cli/virtual/reach.h"
-#include "cli/virtual/table.h"
+#include "cli/cli.h"
 #include "cli/signals.h"
 #include "model/registry/token/token.h"
+#include "tests/lib/c/capture.h"
+#include "tests/lib/fakes/client_network.h"
 
-static struct {
-    const char *script; /* the rest of the transcript */
-    struct buf replies; /* in RESP, not yet read */
-    bool is_server_down, is_server_old;
-    int rules_rc;
-    FILE *output;
-    int saved_stdout, saved_stderr;
-} f;
+static const char *script; /* the rest of the transcript */
 
 /* ── the server ── */
 
-int __wrap_client_open(struct client *c, struct err *e);
-int __wrap_client_send(struct client *c, const struct buf *requests, struct err *e);
-int __wrap_client_call(struct client *c, const char *const *argv, size_t argc, struct reply *out, struct err *e);
-bool __wrap_client_may_use(struct client *c, enum feature feature);
-unsigned __wrap_sleep(unsigned seconds);
-int __wrap_reach_check_rules(const struct ip_endpoint *virtual);
-int __wrap_getifaddrs(struct ifaddrs **out);
-
-static void encode(json_t *value)
+static void encode(json_t *value, struct buf *out)
 {
     if (json_is_object(value)) {
-        buf_printf(&f.replies, "%%%zu\r\n", json_object_size(value));
+        buf_printf(out, "%%%zu\r\n", json_object_size(value));
         for (void *at = json_object_iter(value); at != NULL; at = json_object_iter_next(value, at)) {
-            buf_printf(&f.replies, "+%s\r\n", json_object_iter_key(at));
-            encode(json_object_iter_value(at));
+            buf_printf(out, "+%s\r\n", json_object_iter_key(at));
+            encode(json_object_iter_value(at), out);
         }
     } else if (json_is_array(value)) {
-        buf_printf(&f.replies, "*%zu\r\n", json_array_size(value));
+        buf_printf(out, "*%zu\r\n", json_array_size(value));
         for (size_t i = 0; i < json_array_size(value); i++)
-            encode(json_array_get(value, i));
+            encode(json_array_get(value, i), out);
     } else if (json_is_string(value)) {
-        buf_printf(&f.replies, "$%zu\r\n%s\r\n", json_string_length(value), json_string_value(value));
+        buf_printf(out, "$%zu\r\n%s\r\n", json_string_length(value), json_string_value(value));
     } else if (json_is_integer(value)) {
-        buf_printf(&f.replies, ":%lld\r\n", (long long)json_integer_value(value));
+        buf_printf(out, ":%lld\r\n", (long long)json_integer_value(value));
     } else {
-        buf_puts(&f.replies, json_is_true(value) ? "#t\r\n" : "_\r\n");
+        buf_puts(out, json_is_true(value) ? "#t\r\n" : "_\r\n");
     }
 }
 
-static void queue_next_reply(void)
+static void put_next_reply(struct buf *out)
 {
-    while (f.script[0] != '\0' && strncmp(f.script, "\n< ", 3) != 0)
-        f.script++;
-    if (f.script[0] == '\0')
+    while (script[0] != '\0' && strncmp(script, "\n< ", 3) != 0)
+        script++;
+    if (script[0] == '\0')
         return;
-    f.script += 3;
-    size_t len = strcspn(f.script, "\n");
-    char *text = xcheck(strndup(f.script, len));
+    script += 3;
+    size_t len = strcspn(script, "\n");
+    char *text = xcheck(strndup(script, len));
     printf("< %s\n", text);
     if (text[0] == '-') {
-        buf_printf(&f.replies, "%s\r\n", text);
+        buf_printf(out, "%s\r\n", text);
     } else if (strcmp(text, "lost") != 0) {
         for (size_t i = 0; i < len; i++)
             if (text[i] == '\'')
                 text[i] = '"';
         json_t *value = json_loads(text, JSON_DECODE_ANY, NULL);
-        encode(value);
+        encode(value, out);
         json_decref(value);
     }
     free(text);
 }
 
-static int read_buffer(void *arg, void *out, size_t cap, struct err *e)
-{
-    struct buf *from = arg;
-    size_t len = MIN(from->len, cap);
-    if (len == 0)
-        return err_set(e, ERR_IO, "lost");
-    memcpy(out, from->data, len);
-    buf_consume(from, len);
-    return (int)len;
-}
-
-int __wrap_client_open(struct client *c, struct err *e)
-{
-    reply_source_init(&c->source, read_buffer, &f.replies);
-    return f.is_server_down ? err_set(e, ERR_IO, "cannot connect") : 0;
-}
-
-int __wrap_client_send(struct client *c, const struct buf *requests, struct err *e)
-{
-    struct buf unread = {0};
-    struct reply_source source;
-    struct reply request;
-    buf_append(&unread, requests->data, requests->len);
-    reply_source_init(&source, read_buffer, &unread);
-    while (reply_read(&source, &request, e) == 0) {
-        putchar('>');
-        for (size_t i = 0; i < request.n; i++)
-            printf(" %s", request.items[i].text);
-        putchar('\n');
-        reply_fini(&request);
-        queue_next_reply();
-    }
-    buf_fini(&unread);
-    return 0;
-}
-
-int __wrap_client_call(struct client *c, const char *const *argv, size_t argc, struct reply *out, struct err *e)
+static void serve(const struct reply *request, struct buf *out)
 {
     putchar('>');
-    for (size_t i = 0; i < argc; i++)
-        printf(" %s", argv[i]);
+    for (size_t i = 0; i < request->n; i++)
+        printf(" %s", request->items[i].text);
     putchar('\n');
-    queue_next_reply();
-    return reply_read(&c->source, out, e);
+    put_next_reply(out);
 }
 
-bool __wrap_client_may_use(struct client *c, enum feature feature)
-{
-    return !f.is_server_old;
-}
-
-/* ── the host ── */
-
-unsigned __wrap_sleep(unsigned seconds)
-{
-    printf("(%u s pass)\n", seconds);
-    return 0;
-}
-
-int __wrap_reach_check_rules(const struct ip_endpoint *virtual)
-{
-    return f.rules_rc;
-}
+/* The host has no networks. */
+int __wrap_getifaddrs(struct ifaddrs **out);
 
 int __wrap_getifaddrs(struct ifaddrs **out)
 {
@@ -160,39 +92,22 @@ int __wrap_getifaddrs(struct ifaddrs **out)
 
 static int setup(void **state)
 {
-    memset(&f, 0, sizeof(f));
+    net_init();
+    net.serve = serve;
+    net_a->local_address = "127.0.0.1";
     return setenv("ROLLCALL_CONFIG", "/dev/null", 1);
 }
 
 static int teardown(void **state)
 {
-    buf_fini(&f.replies);
+    net_fini();
     return 0;
 }
 
-static void begin_transcript(const char *script)
-{
-    f.script = script;
-    f.output = tmpfile();
-    assert_non_null(f.output);
-    f.saved_stdout = dup(STDOUT_FILENO);
-    f.saved_stderr = dup(STDERR_FILENO);
-    dup2(fileno(f.output), STDOUT_FILENO);
-    dup2(fileno(f.output), STDERR_FILENO);
-}
-
 /* Compares the transcript. In the expected one, "..." stands for any text before the rest of its line. */
-static void end_transcript(const char *expected)
+static void assert_transcript(const char *text, const char *expected)
 {
-    struct buf text = {0};
-    dup2(f.saved_stdout, STDOUT_FILENO);
-    dup2(f.saved_stderr, STDERR_FILENO);
-    close(f.saved_stdout);
-    close(f.saved_stderr);
-    assert_int_equal(lseek(fileno(f.output), 0, SEEK_SET), 0);
-    assert_int_equal(file_read_fd(fileno(f.output), &text), 0);
-    fclose(f.output);
-    const char *actual = buf_cstr(&text);
+    const char *actual = text;
     const char *rest = expected;
     for (const char *gap = strstr(rest, "..."); gap != NULL; gap = strstr(rest, "...")) {
         if (strncmp(actual, rest, (size_t)(gap - rest)) != 0)
@@ -203,8 +118,7 @@ static void end_transcript(const char *expected)
             actual++;
     }
     if (strcmp(actual, rest) != 0)
-        fail_msg("expected:\n%.3000s\nactual:\n%.3000s", expected, buf_cstr(&text));
-    buf_fini(&text);
+        fail_msg("expected:\n%.3000s\nactual:\n%.3000s", expected, text);
 }
 
 static void expect(const char *command_line, int expected_status, const char *transcript)
@@ -217,12 +131,13 @@ static void expect(const char *command_line, int expected_status, const char *tr
     for (char *word = strtok(line, " "); word != NULL; word = strtok(NULL, " "))
         argv[argc++] = word;
     cli_init(&cli);
-    cli.settings.overrides.server = "server";
+    cli.settings.overrides.server = "a";
     cli.command = cli_find_command(argv[0]);
     args_init(&a, argc - 1, argv + 1, cli.command->options);
-    begin_transcript(transcript);
+    script = transcript;
+    capture_begin();
     int status = cli.command->run(&cli, &a);
-    end_transcript(transcript);
+    assert_transcript(capture_end(), transcript);
     assert_int_equal(status, expected_status);
     cli_fini(&cli);
     free(line);
@@ -310,10 +225,10 @@ static void a_host_drains_itself_by_the_address_of_its_connection(void **state)
     expect("drain --self --off --json", CLI_OK,
            "> HOST @127.0.0.1 OFF\n< 0\nrollcall: warning: this host was not drained with this token\n{...\n");
     expect("drain --self", CLI_REFUSED, "> HOST @127.0.0.1 DRAIN\n" DENIED);
-    f.is_server_old = true;
+    net_reply("HELLO", HELLO_1_0);
     expect("drain --self", CLI_REFUSED, "rollcall: --self needs release 1.1 on all servers\n");
-    f.is_server_down = true;
-    expect("drain --self", CLI_UNREACHABLE, "rollcall: cannot connect...\n");
+    net_a->socket_error = ECONNREFUSED;
+    expect("drain --self", CLI_UNREACHABLE, "rollcall: ...\n");
 }
 
 static void ls_counts_the_issues_of_a_service(void **state)
@@ -327,8 +242,7 @@ static void ls_counts_the_issues_of_a_service(void **state)
 
 #define REVOKE  "> TOKEN LIST\n< [{'name':'ci','source':'store','rights':'read=*'}]\n> TOKEN REVOKE ci\n< 'OK'\n"
 #define REMAINS "> TOKEN LIST\n< []\n> SHARED\n< {}\n> TOKEN REMAINS ci\n"
-#define KEEP    REVOKE "revoked ci\n" REMAINS
-#define PURGE   REVOKE "revoked ci\n(1 s pass)\n" REMAINS
+#define REVOKED REVOKE "revoked ci\n" REMAINS
 #define ADVICE  "rollcall: if it was stolen, remove these with `rollcall token revoke ci --purge`\n"
 #define CANNOT  "rollcall: cannot list what the token has left behind: "
 #define REMOVES "rollcall: removing what token \"ci\" has left behind:\n"
@@ -351,11 +265,11 @@ static void tokens_are_listed_with_their_latest_use(void **state)
 
 static void a_revocation_lists_what_the_token_has_left_behind(void **state)
 {
-    expect("token revoke ci", CLI_OK, KEEP "< []\n");
+    expect("token revoke ci", CLI_OK, REVOKED "< []\n");
     expect("token revoke ci", CLI_OK,
-           KEEP "< [{'kind':'instance','service':'web','id':'a','address':'10.0.0.5','port':80}]\n"
-                "rollcall: the token \"ci\" has left behind:\n"
-                "  instance web a address=10.0.0.5 port=80\n" ADVICE);
+           REVOKED "< [{'kind':'instance','service':'web','id':'a','address':'10.0.0.5','port':80}]\n"
+                   "rollcall: the token \"ci\" has left behind:\n"
+                   "  instance web a address=10.0.0.5 port=80\n" ADVICE);
     expect("token revoke ci --json", CLI_OK,
            REVOKE REMAINS
            "< [{'kind':'hold'}]\n..."
@@ -365,29 +279,36 @@ static void a_revocation_lists_what_the_token_has_left_behind(void **state)
 
 static void a_failure_to_list_is_an_error_only_with_purge(void **state)
 {
-    expect("token revoke ci", CLI_OK, KEEP "< -BADARG what\n" CANNOT "the server is older than 1.1\n");
-    expect("token revoke ci --purge", CLI_REFUSED, PURGE "< -BADARG what\n" CANNOT "the server is older than 1.1\n");
-    expect("token revoke ci --purge", CLI_REFUSED, PURGE "< -NOPERM denied\n" CANNOT "NOPERM denied\n");
-    expect("token revoke ci --purge", CLI_REFUSED, PURGE "< 'OK'\n" CANNOT "unexpected reply\n");
+    expect("token revoke ci", CLI_OK, REVOKED "< -BADARG what\n" CANNOT "the server is older than 1.1\n");
+    expect("token revoke ci --purge", CLI_REFUSED, REVOKED "< -BADARG what\n" CANNOT "the server is older than 1.1\n");
+    expect("token revoke ci --purge", CLI_REFUSED, REVOKED "< -NOPERM denied\n" CANNOT "NOPERM denied\n");
+    expect("token revoke ci --purge", CLI_REFUSED, REVOKED "< 'OK'\n" CANNOT "unexpected reply\n");
     expect("token revoke ci --purge", CLI_REFUSED,
-           PURGE "< lost\n..." CANNOT "repeat the command with a valid admin token\n");
+           REVOKED "< lost\n..." CANNOT "repeat the command with a valid admin token\n");
 }
 
 static void a_purge_stops_at_the_first_failure(void **state)
 {
     expect("token revoke ci --purge", CLI_REFUSED,
-           PURGE "< [" HOLD "," HOLD "]\n" REMOVES "  hold web a\n  hold web a\n> DEREGISTER web a RELEASE\n" DENIED);
+           REVOKED "< [" HOLD "," HOLD "]\n" REMOVES "  hold web a\n  hold web a\n> DEREGISTER web a RELEASE\n" DENIED);
     expect("token revoke ci --purge --json", CLI_REFUSED,
-           REVOKE "(1 s pass)\n" REMAINS "< [{'kind':'host_drain','host':'h'},{'kind':'new'}]\n" REMOVES
-                  "  host_drain h\n  new\n> HOST h OFF\n< 1\n"
-                  "rollcall: this client is too old to remove all items\n...\"purged\":false}\n");
-    expect("token revoke ci --purge --json", CLI_OK, REVOKE "(1 s pass)\n" REMAINS "< []\n...\"purged\":true}\n");
+           REVOKE REMAINS "< [{'kind':'host_drain','host':'h'},{'kind':'new'}]\n" REMOVES
+                          "  host_drain h\n  new\n> HOST h OFF\n< 1\n"
+                          "rollcall: this client is too old to remove all items\n...\"purged\":false}\n");
+    expect("token revoke ci --purge --json", CLI_OK, REVOKE REMAINS "< []\n...\"purged\":true}\n");
+}
+
+/* Another node may accept the token for a second, and register more with it. */
+static void a_purge_waits_for_the_other_nodes(void **state)
+{
+    expect("token revoke ci --purge", CLI_OK, REVOKED "< []\n");
+    assert_true(fake_now_ms >= NET_START_MS + 1000);
 }
 
 static void a_full_list_may_be_incomplete(void **state)
 {
     struct buf transcript = {0};
-    buf_puts(&transcript, KEEP "< [0");
+    buf_puts(&transcript, REVOKED "< [0");
     for (int i = 1; i < TOKEN_REMAINS_MAX; i++)
         buf_puts(&transcript, ",0");
     buf_puts(&transcript, "]\n...  and possibly more\n" ADVICE);
@@ -397,16 +318,16 @@ static void a_full_list_may_be_incomplete(void **state)
 
 static void a_purge_continues_after_a_full_list(void **state)
 {
-    struct buf script = {0};
-    buf_puts(&script, PURGE "< [" HOLD);
+    struct buf transcript = {0};
+    buf_puts(&transcript, REVOKED "< [" HOLD);
     for (int i = 1; i < TOKEN_REMAINS_MAX; i++)
-        buf_puts(&script, "," HOLD);
-    buf_puts(&script, "]\n...");
+        buf_puts(&transcript, "," HOLD);
+    buf_puts(&transcript, "]\n...");
     for (int i = 0; i < TOKEN_REMAINS_MAX; i++)
-        buf_puts(&script, "> DEREGISTER web a RELEASE\n< 1\n");
-    buf_puts(&script, "> TOKEN REMAINS ci\n< []\n");
-    expect("token revoke ci --purge", CLI_OK, buf_cstr(&script));
-    buf_fini(&script);
+        buf_puts(&transcript, "> DEREGISTER web a RELEASE\n< 1\n");
+    buf_puts(&transcript, "> TOKEN REMAINS ci\n< []\n");
+    expect("token revoke ci --purge", CLI_OK, buf_cstr(&transcript));
+    buf_fini(&transcript);
 }
 
 /* ── export ── */
@@ -497,69 +418,6 @@ static void rules_are_counted_and_the_command_decides_the_status(void **state)
     expect("export --format nftables", CLI_UNREACHABLE, "> VIRTUAL\n< lost\nrollcall: ...\n");
 }
 
-/* ── doctor ── */
-
-#define VIRTUAL_WEB(rest) "{'name':'virtual.web','address':'198.18.0.1:80'" rest "}"
-#define SERVED_WEB        VIRTUAL_WEB(",'targets':[{}],'unusable':1")
-
-static void expect_doctor(const char *name, enum doctor_state worst, const char *transcript)
-{
-    const struct cli cli = {.client.server = "server"};
-    struct doctor d = {.cli = &cli, .requested_name = name, .domain = "d", .server = "fd00::9", .check = "virtual"};
-    snprintf(d.service, sizeof(d.service), "%s", name != NULL ? name : "");
-    buf_puts(&d.info, "rollcall_version:1.1.0\r\n");
-    begin_transcript(transcript);
-    doctor_virtual(&d);
-    end_transcript(transcript);
-    assert_int_equal(d.worst, worst);
-    buf_fini(&d.info);
-    buf_fini(&d.advice);
-}
-
-static void doctor_counts_the_virtual_addresses_that_it_has_checked(void **state)
-{
-    expect_doctor(NULL, DOCTOR_OK, "> VIRTUAL\n< []\n");
-    expect_doctor("web.d", DOCTOR_OK, "> VIRTUAL\n< -NOPERM denied\n");
-    expect_doctor(NULL, DOCTOR_OK,
-                  "> VIRTUAL\n< [" SERVED_WEB "," VIRTUAL_WEB("") ",null]\n...the rules for 2 virtual addresses\n");
-    expect_doctor("virtual.web.d", DOCTOR_OK,
-                  "> VIRTUAL web\n< [{'name':'virtual.api'},{'name':'virtual.we'}," SERVED_WEB "]\n"
-                  "...the rules for 1 virtual address\n");
-}
-
-static void doctor_reports_the_first_virtual_address_that_does_not_work(void **state)
-{
-    expect_doctor("virtual.web.d", DOCTOR_WARNING,
-                  "> VIRTUAL web\n< [" VIRTUAL_WEB("") "]\n...refuses connections: no instance is served\n");
-    expect_doctor(
-        NULL, DOCTOR_WARNING,
-        "> VIRTUAL\n< [" VIRTUAL_WEB(
-            ",'unusable':1") "," SERVED_WEB "]\n"
-                             "...without an IPv4 address other than a loopback, link-local, metadata or virtual one\n");
-    expect_doctor(NULL, DOCTOR_WARNING,
-                  "> VIRTUAL\n< [{'address':'[fd00::9]:80'}," SERVED_WEB "]\n"
-                  "...is the server's address\n...for example in 198.18.0.0/15.\n");
-    f.rules_rc = ERR_IO;
-    expect_doctor("virtual.web.d", DOCTOR_ERROR,
-                  "> VIRTUAL web\n< [" SERVED_WEB "]\n...no route to virtual.web (198.18.0.1:80), so connections to it "
-                  "fail\n...ip route add 198.18.0.1 dev INTERFACE\n");
-}
-
-static void doctor_accepts_only_ip_addresses_as_servers(void **state)
-{
-    char host[CLIENT_ADDRESS_MAX], port[DOCTOR_PORT_MAX];
-    assert_true(doctor_split_address("[fe80::1%eth0]:5353", host, port));
-    assert_string_equal(host, "fe80::1%eth0");
-    assert_string_equal(port, "5353");
-    assert_false(doctor_split_address("ns.example:53", host, port));
-    assert_false(doctor_split_address("10.0.0.1:65536", host, port));
-    assert_false(doctor_split_address("[::1", host, port));
-    assert_false(
-        doctor_split_address("[fe80::1%12345678901234567890123456789012345678901234567890123456]", host, port));
-    assert_true(doctor_is_loopback("::1"));
-    assert_false(doctor_is_loopback("::2"));
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -573,15 +431,13 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_revocation_lists_what_the_token_has_left_behind, setup, teardown),
         cmocka_unit_test_setup_teardown(a_failure_to_list_is_an_error_only_with_purge, setup, teardown),
         cmocka_unit_test_setup_teardown(a_purge_stops_at_the_first_failure, setup, teardown),
+        cmocka_unit_test_setup_teardown(a_purge_waits_for_the_other_nodes, setup, teardown),
         cmocka_unit_test_setup_teardown(a_full_list_may_be_incomplete, setup, teardown),
         cmocka_unit_test_setup_teardown(static_records_are_read_page_by_page, setup, teardown),
         cmocka_unit_test_setup_teardown(only_a_lasting_refusal_gives_a_zone_without_static_records, setup, teardown),
         cmocka_unit_test_setup_teardown(static_names_and_delegations_hide_registered_names, setup, teardown),
         cmocka_unit_test_setup_teardown(omissions_are_reported_for_each_service, setup, teardown),
         cmocka_unit_test_setup_teardown(a_tag_stands_in_for_the_service, setup, teardown),
-        cmocka_unit_test_setup_teardown(doctor_counts_the_virtual_addresses_that_it_has_checked, setup, teardown),
-        cmocka_unit_test_setup_teardown(doctor_reports_the_first_virtual_address_that_does_not_work, setup, teardown),
-        cmocka_unit_test_setup_teardown(doctor_accepts_only_ip_addresses_as_servers, setup, teardown),
         cmocka_unit_test_setup_teardown(a_purge_continues_after_a_full_list, setup, teardown),
         cmocka_unit_test_setup_teardown(too_few_instances_are_reported, setup, teardown),
         cmocka_unit_test_setup_teardown(rules_are_counted_and_the_command_decides_the_status, setup, teardown),

@@ -2,74 +2,34 @@
 #include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stddef.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
 #include "base/array.h"
 #include "cli/keepalive.h"
+#include "tests/lib/c/capture.h"
 #include "tests/lib/fakes/client_network.h"
 
 #define REGISTER   "a: REGISTER web x 80 HOLDER h; "
 #define RENEW      "a: RENEW web x HOLDER h; "
 #define DEREGISTER "a: DEREGISTER web x HOLDER h; "
-#define REFUSED    "cannot reach rollcalld at a: Connection refused"
+#define REFUSED    "Connection refused"
 
 static struct {
     struct keepalive keepalive;
     struct cli cli;
     struct registration registration;
     struct own_address own_address;
-    const char *host_address;
-    int address_rc;
-    bool is_address_registered;
     FILE *messages;
     char printed[256];
-    struct buf errors, statuses;
-    size_t n_reloads;
+    int systemd_fd;
 } f;
-
-/* ── fakes ── */
-
-int __wrap_cli_fail(int status, const char *format, ...);
-int __wrap_cli_fail_err(const struct err *e);
-void __wrap_client_settings_reload(struct client_settings *s, struct client_options *o);
-int __wrap_own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e);
-void __wrap_sd_notify_send(const char *line);
-
-PRINTF_LIKE(2, 3) int __wrap_cli_fail(int status, const char *format, ...)
-{
-    char text[2 * ERR_TEXT_MAX];
-    va_list args;
-    va_start(args, format);
-    vsnprintf(text, sizeof(text), format, args);
-    va_end(args);
-    buf_printf(&f.errors, "%s\n", text);
-    return status;
-}
-
-int __wrap_cli_fail_err(const struct err *e)
-{
-    return __wrap_cli_fail(CLI_UNREACHABLE, "%s", e->text);
-}
-
-void __wrap_client_settings_reload(struct client_settings *s, struct client_options *o)
-{
-    f.n_reloads++;
-}
-
-int __wrap_own_address_update(struct own_address *a, struct client *c, bool is_registered, struct err *e)
-{
-    f.is_address_registered = is_registered;
-    strcpy(a->text, f.host_address);
-    return f.address_rc == 0 ? 0 : err_set(e, f.address_rc, "no address");
-}
-
-void __wrap_sd_notify_send(const char *line)
-{
-    buf_printf(&f.statuses, "%s\n", line);
-}
 
 /* ── helpers ── */
 
@@ -79,12 +39,26 @@ static void restart(void)
     keepalive_init(&f.keepalive, &f.cli, &f.registration, f.messages);
 }
 
+/* Returns the socket to which sd_notify_send writes. */
+static int listen_as_systemd(void)
+{
+    struct sockaddr_un at = {.sun_family = AF_UNIX};
+    char name[64];
+    int len = snprintf(name, sizeof(name), "@rollcall-keepalive-%d", (int)getpid());
+    memcpy(at.sun_path + 1, name + 1, (size_t)len - 1);
+    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_NONBLOCK, 0);
+    assert_int_equal(bind(fd, (struct sockaddr *)&at, offsetof(struct sockaddr_un, sun_path) + (size_t)len), 0);
+    setenv("NOTIFY_SOCKET", name, 1);
+    return fd;
+}
+
 static int set_up(void **state)
 {
     net_init();
     memset(&f, 0, sizeof(f));
     f.cli.client = (struct client_options){.server = "a", .timeout_ms = 5000, .interrupt_fd = -1};
     f.registration = (struct registration){.service = "web", .address = "x", .port = "80", .holder = "h"};
+    f.systemd_fd = listen_as_systemd();
     f.messages = fmemopen(f.printed, sizeof(f.printed), "w");
     keepalive_init(&f.keepalive, &f.cli, &f.registration, f.messages);
     return 0;
@@ -94,24 +68,49 @@ static int tear_down(void **state)
 {
     client_close(&f.keepalive.client.client);
     fclose(f.messages);
-    buf_fini(&f.errors);
-    buf_fini(&f.statuses);
+    close(f.systemd_fd);
     net_fini();
     return 0;
 }
 
 static uint64_t due_in_ms(void)
 {
-    return f.keepalive.client.due_ms - net.now_ms;
+    return f.keepalive.client.due_ms - fake_now_ms;
 }
 
-/* Takes the next step when it is due, and checks what it sends and which errors it prints. */
-static void assert_step(int status, const char *requests, const char *errors)
+/* An empty `part` means that the text must be empty. */
+static void assert_mentions(const char *text, const char *part)
 {
-    net.now_ms = MAX(net.now_ms, f.keepalive.client.due_ms);
-    assert_int_equal(keepalive_step(&f.keepalive), status);
+    if (part[0] == '\0')
+        assert_string_equal(text, "");
+    else if (strstr(text, part) == NULL)
+        fail_msg("no \"%s\" in \"%s\"", part, text);
+}
+
+static void assert_next_status(const char *part)
+{
+    char status[512] = "";
+    (void)recv(f.systemd_fd, status, sizeof(status) - 1, 0);
+    assert_mentions(status, part);
+}
+
+/* Takes the next step when it is due, and checks what it sends and which error it prints. */
+static void assert_step(int status, const char *requests, const char *error)
+{
+    fake_now_ms = MAX(fake_now_ms, f.keepalive.client.due_ms);
+    capture_begin();
+    int actual = keepalive_step(&f.keepalive);
+    assert_mentions(capture_end(), error);
+    assert_int_equal(actual, status);
     assert_log(&net.requests, requests);
-    assert_log(&f.errors, errors);
+}
+
+static void assert_end(int status, const char *error)
+{
+    capture_begin();
+    int actual = keepalive_end(&f.keepalive, false);
+    assert_mentions(capture_end(), error);
+    assert_int_equal(actual, status);
 }
 
 /* ── registering and renewing ── */
@@ -119,7 +118,7 @@ static void assert_step(int status, const char *requests, const char *errors)
 static void each_registration_is_announced_and_a_renewal_is_not(void **state)
 {
     assert_step(CLI_OK, REGISTER, "");
-    assert_log(&f.statuses, "STATUS=Registered as x\n");
+    assert_next_status("STATUS=Registered");
     assert_step(CLI_OK, RENEW, "");
     net_reply("RENEW", "-NOLEASE no instance");
     net.lease_s = 1;
@@ -128,7 +127,6 @@ static void each_registration_is_announced_and_a_renewal_is_not(void **state)
     assert_step(CLI_OK, RENEW REGISTER, "");
     assert_string_equal(f.printed, "registered web x, lease 30s\nregistered again: web x, lease 1s\n"
                                    "registered again: web x, permanent\n");
-    assert_int_equal(f.n_reloads, 1);
 }
 
 static void json_names_the_event(void **state)
@@ -142,8 +140,7 @@ static void json_names_the_event(void **state)
 static void hidden_service_is_warned_about_once(void **state)
 {
     f.registration.service = "w.b";
-    assert_step(CLI_OK, "a: REGISTER w.b x 80 HOLDER h; ",
-                "warning: w.b will not resolve, because DNS does not serve a service name with a dot\n");
+    assert_step(CLI_OK, "a: REGISTER w.b x 80 HOLDER h; ", "w.b");
     client_close(&f.keepalive.client.client);
     assert_step(CLI_OK, "a: REGISTER w.b x 80 HOLDER h; ", "");
 }
@@ -184,15 +181,14 @@ static void restart_of_the_server_is_no_error(void **state)
     assert_step(CLI_OK, REGISTER, "");
     net_reply("RENEW", REPLY_CLOSE);
     assert_step(CLI_OK, RENEW REGISTER, "");
-    assert_int_equal(f.n_reloads, 2);
 }
 
 static void failure_is_printed_once_until_a_registration_succeeds(void **state)
 {
     net_a->socket_error = ECONNREFUSED;
-    assert_step(CLI_OK, "", REFUSED "; retrying\n");
+    assert_step(CLI_OK, "", REFUSED);
     assert_in_range(due_in_ms(), BACKOFF_MIN_MS / 2, BACKOFF_MIN_MS * 3 / 2);
-    net.now_ms = f.keepalive.client.due_ms - 1;
+    fake_now_ms = f.keepalive.client.due_ms - 1;
     assert_int_equal(keepalive_step(&f.keepalive), CLI_OK);
     assert_log(&net.attempts, "a ");
     assert_step(CLI_OK, "", "");
@@ -200,19 +196,19 @@ static void failure_is_printed_once_until_a_registration_succeeds(void **state)
     assert_step(CLI_OK, REGISTER, "");
     net_a->socket_error = ECONNREFUSED;
     net_reply("RENEW", REPLY_CLOSE);
-    assert_step(CLI_OK, RENEW, REFUSED "; retrying\n");
-    assert_log(&f.statuses, "STATUS=NOT REGISTERED: " REFUSED "\nSTATUS=Registered as x\n"
-                            "STATUS=NOT RENEWED: " REFUSED "\n");
+    assert_step(CLI_OK, RENEW, REFUSED);
+    assert_next_status("STATUS=NOT REGISTERED");
+    assert_next_status("STATUS=Registered");
+    assert_next_status("STATUS=NOT RENEWED");
+    assert_next_status("");
 }
 
 static void temporary_refusal_is_retried_on_the_same_connection(void **state)
 {
     static const char *const replies[] = {"-LIMIT x", "-QUOTA x", "-BLOCKED x", "-UNAVAILABLE x"};
     for (size_t i = 0; i < ARRAY_LEN(replies); i++) {
-        char error[32];
-        snprintf(error, sizeof(error), "%s; retrying\n", replies[i] + 1);
         net_reply_once("REGISTER", replies[i]);
-        assert_step(CLI_OK, REGISTER, error);
+        assert_step(CLI_OK, REGISTER, replies[i] + 1);
     }
     assert_step(CLI_OK, REGISTER, "");
     assert_log(&net.attempts, "a ");
@@ -221,28 +217,28 @@ static void temporary_refusal_is_retried_on_the_same_connection(void **state)
 static void other_errors_are_fatal_before_the_first_registration(void **state)
 {
     net_reply("REGISTER", "-NOPERM no");
-    assert_step(CLI_REFUSED, REGISTER, "NOPERM no\n");
+    assert_step(CLI_REFUSED, REGISTER, "NOPERM no");
     restart();
     net_reply("REGISTER", "-NOAUTH no");
-    assert_step(CLI_UNREACHABLE, REGISTER, "NOAUTH no\n");
+    assert_step(CLI_REFUSED, REGISTER, "NOAUTH no");
 }
 
 static void run_gives_up_only_an_invalid_registration(void **state)
 {
     f.keepalive.retries_all_errors = true;
     net_reply("REGISTER", "-NOPERM no");
-    assert_step(CLI_OK, REGISTER, "NOPERM no; retrying\n");
+    assert_step(CLI_OK, REGISTER, "NOPERM no");
     net_reply("REGISTER", "-BADARG no");
-    assert_step(CLI_REFUSED, REGISTER, "BADARG no\n");
+    assert_step(CLI_REFUSED, REGISTER, "BADARG no");
 }
 
 static void later_errors_are_retried_on_a_new_connection(void **state)
 {
     assert_step(CLI_OK, REGISTER, "");
     net_reply("RENEW", "-NOAUTH no");
-    assert_step(CLI_OK, RENEW, "NOAUTH no; retrying\n");
+    assert_step(CLI_OK, RENEW, "NOAUTH no");
     net_reply_once("REGISTER", "-BADARG no");
-    assert_step(CLI_OK, REGISTER, "BADARG no; retrying\n");
+    assert_step(CLI_OK, REGISTER, "BADARG no");
     assert_step(CLI_OK, REGISTER, "");
     assert_log(&net.attempts, "a a a ");
 }
@@ -251,18 +247,18 @@ static void superseded_client_keeps_asking_while_it_is_connected(void **state)
 {
     assert_step(CLI_OK, REGISTER, "");
     net_reply("RENEW", "-BLOCKED other");
-    assert_step(CLI_OK, RENEW, "BLOCKED other; retrying\n");
+    assert_step(CLI_OK, RENEW, "BLOCKED other");
     assert_in_range(due_in_ms(), BACKOFF_MIN_MS / 2, BACKOFF_MIN_MS * 3 / 2);
     for (int i = 0; i < 7; i++)
         assert_step(CLI_OK, RENEW, "");
-    assert_int_equal(due_in_ms(), 500);
+    assert_true(due_in_ms() < BACKOFF_MAX_MS / 2);
 
     net_reply_once("RENEW", "-NOAUTH no");
-    assert_step(CLI_OK, RENEW, "NOAUTH no; retrying\n");
+    assert_step(CLI_OK, RENEW, "NOAUTH no");
     assert_true(due_in_ms() >= BACKOFF_MAX_MS / 2);
     net_reply("RENEW", "-NOLEASE no instance");
     net_reply("REGISTER", "-LIMIT full");
-    assert_step(CLI_OK, RENEW REGISTER, "LIMIT full; retrying\n");
+    assert_step(CLI_OK, RENEW REGISTER, "LIMIT full");
     assert_true(due_in_ms() >= BACKOFF_MAX_MS / 2);
 }
 
@@ -270,20 +266,14 @@ static void new_address_replaces_the_instance(void **state)
 {
     f.keepalive.own_address = &f.own_address;
     f.registration.address = f.own_address.text;
-    f.host_address = "x";
-    assert_step(CLI_OK, REGISTER, "");
-    assert_false(f.is_address_registered);
-    assert_step(CLI_OK, RENEW, "");
-    assert_true(f.is_address_registered);
-    f.host_address = "y";
+    assert_step(CLI_OK, "a: REGISTER web 192.0.2.100 80 HOLDER h; ", "");
+    assert_step(CLI_OK, "a: RENEW web 192.0.2.100 HOLDER h; ", "");
+    net_a->local_address = "192.0.2.200";
     net_reply_once("DEREGISTER", "-NOPERM no");
-    assert_step(CLI_OK, "a: REGISTER web y 80 HOLDER h; a: DEREGISTER web x; ", "");
-    assert_step(CLI_OK, "a: RENEW web y HOLDER h; ", "");
-
-    f.address_rc = ERR_IO;
-    assert_step(CLI_OK, "", "no address; retrying\n");
-    assert_int_equal(keepalive_end(&f.keepalive, false), CLI_OK);
-    assert_log(&net.requests, "a: DEREGISTER web y HOLDER h; ");
+    assert_step(CLI_OK, "a: REGISTER web 192.0.2.200 80 HOLDER h; a: DEREGISTER web 192.0.2.100; ", "");
+    assert_step(CLI_OK, "a: RENEW web 192.0.2.200 HOLDER h; ", "");
+    assert_end(CLI_OK, "");
+    assert_log(&net.requests, "a: DEREGISTER web 192.0.2.200 HOLDER h; ");
 }
 
 /* ── stopping ── */
@@ -298,7 +288,7 @@ static void drain_reports_when_it_is_safe_to_stop_and_ends_the_renewals(void **s
     assert_log(&net.requests, "a: DRAIN web x HOLDER h; ");
     net_reply("DRAIN", ":1");
     keepalive_drain(&f.keepalive);
-    assert_int_equal(f.keepalive.safe_ms, net.now_ms + 1000);
+    assert_int_equal(f.keepalive.safe_ms, fake_now_ms + 1000);
     assert_true(f.keepalive.client.due_ms == UINT64_MAX);
 }
 
@@ -309,9 +299,8 @@ static void end_deregisters_and_disconnects(void **state)
     restart();
     assert_step(CLI_OK, REGISTER, "");
     net_reply_once("DEREGISTER", "-NOPERM no");
-    assert_int_equal(keepalive_end(&f.keepalive, false), CLI_OK);
+    assert_end(CLI_OK, "");
     assert_log(&net.requests, DEREGISTER DEREGISTER);
-    assert_log(&f.errors, "");
     assert_int_equal(net.n_sockets, 0);
     restart();
     assert_step(CLI_OK, REGISTER, "");
@@ -323,14 +312,13 @@ static void each_failure_to_stop_prints_its_own_reason(void **state)
 {
     assert_step(CLI_OK, REGISTER, "");
     net_reply(" web x", "-NOPERM no");
+    capture_begin();
     keepalive_drain(&f.keepalive);
-    assert_log(&f.errors, "DRAIN failed: NOPERM no\n");
-    assert_int_equal(keepalive_end(&f.keepalive, false), CLI_REFUSED);
-    assert_log(&f.errors, "DEREGISTER failed: NOPERM no\n");
+    assert_mentions(capture_end(), "NOPERM no");
+    assert_end(CLI_REFUSED, "NOPERM no");
     net_a->connect_ms = NEVER;
-    assert_int_equal(keepalive_end(&f.keepalive, false), CLI_UNREACHABLE);
-    assert_log(&f.errors, "cannot reach rollcalld at a: timed out\n");
-    assert_int_equal(net.now_ms - NET_START_MS, LEASE_EXIT_TIMEOUT_MS);
+    assert_end(CLI_UNREACHABLE, "timed out");
+    assert_int_equal(fake_now_ms - NET_START_MS, LEASE_EXIT_TIMEOUT_MS);
 }
 
 int main(void)

@@ -34,21 +34,21 @@ static int tear_down(void **state)
 
 static void assert_opens(char server, uint64_t after_ms)
 {
-    uint64_t start_ms = net.now_ms;
+    uint64_t start_ms = fake_now_ms;
     client.server_index = 0;
     assert_int_equal(client_open(&client, &e), 0);
     assert_int_equal(client.server_index, server - 'a');
-    assert_int_equal(net.now_ms - start_ms, after_ms);
+    assert_int_equal(fake_now_ms - start_ms, after_ms);
     assert_int_equal(net.n_sockets, 1);
 }
 
 static void assert_open_fails(int rc, const char *text, uint64_t after_ms)
 {
-    uint64_t start_ms = net.now_ms;
+    uint64_t start_ms = fake_now_ms;
     client.server_index = 0;
     assert_int_equal(client_open(&client, &e), rc);
     assert_string_equal(e.text, text);
-    assert_int_equal(net.now_ms - start_ms, after_ms);
+    assert_int_equal(fake_now_ms - start_ms, after_ms);
     assert_int_equal(net.n_sockets, 0);
 }
 
@@ -223,12 +223,12 @@ static void interrupt_leaves_a_grace_period(void **state)
 {
     options.interrupt_fd = NET_INTERRUPT_FD;
     assert_opens('a', 0);
-    net.interrupt_ms = net.now_ms + 100;
+    net.interrupt_ms = fake_now_ms + 100;
     net_a->reply_ms = 200;
     assert_int_equal(ping(), 0);
     net_a->reply_ms = NEVER;
     assert_int_equal(ping(), ERR_IO);
-    assert_int_equal(net.now_ms - NET_START_MS, 200 + CLIENT_INTERRUPT_MS);
+    assert_int_equal(fake_now_ms - NET_START_MS, 200 + CLIENT_INTERRUPT_MS);
 }
 
 static void only_a_signal_restarts_poll(void **state)
@@ -244,10 +244,10 @@ static void only_a_signal_restarts_poll(void **state)
 
 static uint64_t run_task(void *log)
 {
-    buf_printf(log, "%d ", (int)(net.now_ms - NET_START_MS));
-    if (net.task_ms <= net.now_ms)
+    buf_printf(log, "%d ", (int)(fake_now_ms - NET_START_MS));
+    if (net.task_ms <= fake_now_ms)
         net.task_ms = UINT64_MAX;
-    return net.now_ms + 400;
+    return fake_now_ms + 400;
 }
 
 static void task_runs_while_a_request_waits(void **state)
@@ -256,7 +256,7 @@ static void task_runs_while_a_request_waits(void **state)
     const struct client_task task = {.run = run_task, .arg = &log, .fd = NET_TASK_FD};
     assert_opens('a', 0);
     options.task = &task;
-    net.task_ms = net.now_ms + 500;
+    net.task_ms = fake_now_ms + 500;
     net_a->reply_ms = 1000;
     assert_int_equal(ping(), 0);
     assert_log(&log, "0 400 500 900 ");
@@ -265,7 +265,7 @@ static void task_runs_while_a_request_waits(void **state)
 
 static uint64_t run_overdue_task(void *n_runs_left)
 {
-    return --*(int *)n_runs_left > 0 ? net.now_ms - 1 : UINT64_MAX;
+    return --*(int *)n_runs_left > 0 ? fake_now_ms - 1 : UINT64_MAX;
 }
 
 static void overdue_task_runs_at_once(void **state)
@@ -296,9 +296,9 @@ static void feature_level_is_asked_for_again_when_it_is_old(void **state)
 {
     assert_opens('a', 0);
     net_reply("HELLO", HELLO_1_0);
-    net.now_ms += CLIENT_FEATURES_MS - 1;
+    fake_now_ms += CLIENT_FEATURES_MS - 1;
     assert_true(client_may_use(&client, FEATURE_HOLDER));
-    net.now_ms++;
+    fake_now_ms++;
     assert_false(client_may_use(&client, FEATURE_HOLDER));
     assert_false(client_may_use(&client, FEATURE_HOLDER));
     assert_int_equal(net.n_hellos, 2);
@@ -311,7 +311,7 @@ static void no_feature_is_used_without_a_valid_hello(void **state)
     assert_false(client_may_use(&client, FEATURE_HOLDER));
     net_reply("HELLO", "%2\r\n+rollcall_protocol\r\n:99\r\n+feature_level\r\n:1");
     assert_int_equal(client_open_transport(&client, &e), 0);
-    net.now_ms += CLIENT_FEATURES_MS;
+    fake_now_ms += CLIENT_FEATURES_MS;
     assert_false(client_may_use(&client, FEATURE_HOLDER));
 }
 
@@ -392,7 +392,7 @@ static void server_that_does_not_accept_at_once_is_not_chosen(void **state)
     options.server = "a,http://b,c";
     net_a->connect_ms = NEVER;
     assert_int_equal(choose(SIZE_MAX), 'c');
-    assert_int_equal(net.now_ms - NET_START_MS, 100);
+    assert_int_equal(fake_now_ms - NET_START_MS, 100);
     assert_int_equal(choose(2), 'd');
 }
 

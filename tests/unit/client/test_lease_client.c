@@ -78,7 +78,7 @@ static bool is_connected(void)
 
 static uint64_t due_in_ms(void)
 {
-    return f.client.due_ms - net.now_ms;
+    return f.client.due_ms - fake_now_ms;
 }
 
 /* What a user does after a change. The logs then show only this step. */
@@ -94,7 +94,7 @@ static int step(void)
 
 static int step_when_due(void)
 {
-    net.now_ms = MAX(net.now_ms, f.client.due_ms);
+    fake_now_ms = MAX(fake_now_ms, f.client.due_ms);
     return step();
 }
 
@@ -186,7 +186,7 @@ static void shortest_lease_sets_the_interval_from_the_start_of_the_round(void **
     net.lease_s = 6;
     register_lease();
     assert_int_equal(due_in_ms(), 2000 - 100);
-    net.now_ms = f.client.due_ms - 1;
+    fake_now_ms = f.client.due_ms - 1;
     assert_sends(step(), "");
     assert_int_equal(step_when_due(), 0);
     assert_int_equal(due_in_ms(), 2000 - 100);
@@ -209,10 +209,10 @@ static void failed_change_does_not_postpone_the_renewal(void **state)
     register_lease();
     lease_client_back_off(&f.client);
     assert_in_range(due_in_ms(), BACKOFF_MIN_MS / 2, BACKOFF_MIN_MS * 3 / 2);
-    net.now_ms = f.client.due_ms - 1;
+    fake_now_ms = f.client.due_ms - 1;
     lease_client_back_off(&f.client);
     assert_int_equal(due_in_ms(), 1);
-    net.now_ms++;
+    fake_now_ms++;
     lease_client_back_off(&f.client);
     assert_in_range(due_in_ms(), 2 * BACKOFF_MIN_MS, 6 * BACKOFF_MIN_MS);
 }
@@ -242,11 +242,11 @@ static void backoff_ends_with_a_renewal_unless_everything_is_refused(void **stat
 /* Returns how long the client waits for a reply that does not come. */
 static uint64_t patience_ms(void)
 {
-    net.now_ms = MAX(net.now_ms, f.client.due_ms);
-    uint64_t start_ms = net.now_ms;
+    fake_now_ms = MAX(fake_now_ms, f.client.due_ms);
+    uint64_t start_ms = fake_now_ms;
     net_reply_once(" web ", REPLY_NEVER);
     assert_int_equal(step(), ERR_IO);
-    return net.now_ms - start_ms;
+    return fake_now_ms - start_ms;
 }
 
 static void reply_is_awaited_for_one_interval_until_all_servers_have_missed_it(void **state)
@@ -286,9 +286,9 @@ static void greeting_is_awaited_for_one_interval_too(void **state)
     f.client.renew_ms = 2000;
     net_reply("HELLO", REPLY_NEVER);
     assert_int_equal(step(), ERR_IO);
-    assert_int_equal(net.now_ms - NET_START_MS, 3 * 2000);
+    assert_int_equal(fake_now_ms - NET_START_MS, 3 * 2000);
     assert_int_equal(step(), ERR_IO);
-    assert_int_equal(net.now_ms - NET_START_MS, 3 * 2000 + 3 * TIMEOUT_MS);
+    assert_int_equal(fake_now_ms - NET_START_MS, 3 * 2000 + 3 * TIMEOUT_MS);
 }
 
 /* ── failover ── */

@@ -14,8 +14,8 @@ tests_unit_cluster_test_faults_SOURCES = tests/unit/cluster/test_faults.c $(clus
 tests_unit_cluster_test_faults_LDFLAGS = $(WRAP_HEAP)
 tests_unit_cluster_test_memory_SOURCES = tests/unit/cluster/test_memory.c $(cluster_fixture)
 tests_unit_cluster_test_memory_LDFLAGS = $(WRAP_HEAP)
-tests_unit_cluster_test_peers_SOURCES = tests/unit/cluster/test_peers.c $(heap)
-tests_unit_cluster_test_peers_LDFLAGS = $(WRAP_HEAP) -Wl,--wrap=connect,--wrap=log_event
+tests_unit_cluster_test_peers_SOURCES = tests/unit/cluster/test_peers.c $(fake_log) $(heap)
+tests_unit_cluster_test_peers_LDFLAGS = $(WRAP_HEAP) $(WRAP_LOG) -Wl,--wrap=connect
 tests_unit_cluster_test_peers_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_cluster_test_record_SOURCES = tests/unit/cluster/test_record.c $(heap)
 tests_unit_cluster_test_record_LDFLAGS = $(WRAP_HEAP)

@@ -1,4 +1,5 @@
-/* Tests what `rollcall doctor` concludes from the server's INFO and from DNS responses, both of which are faked. */
+/* Tests what `rollcall doctor` concludes from the server's INFO and from DNS responses, on a virtual network. */
+#include <errno.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stdbool.h>
@@ -14,8 +15,9 @@
 
 #include "base/array.h"
 #include "base/text/cstr.h"
-#include "base/xalloc.h"
 #include "cli/doctor/doctor.h"
+#include "tests/lib/c/capture.h"
+#include "tests/lib/fakes/client_network.h"
 
 #define OURS "10.0.0.53" /* rollcalld */
 #define SOA  ". SOA ns. admin. 1 1 1 1 1"
@@ -31,8 +33,6 @@ static struct doctor d;
 static struct cli cli;
 static struct {
     const char *info;
-    bool needs_token;
-    const char *local_address, *server_address;
     const char *virtual_name; /* the first in the reply to VIRTUAL, or NULL */
     struct response responses[8];
     size_t n_responses;
@@ -43,11 +43,6 @@ static struct {
 /* ── the network ── */
 
 int __wrap_dns_query(const struct dns_query *q, struct dns_response *out, struct err *e);
-bool __wrap_screen_print(const struct buf *text);
-int __wrap_client_open(struct client *c, struct err *e);
-int __wrap_client_call(struct client *c, const char *const *argv, size_t n, struct reply *out, struct err *e);
-void __wrap_client_server_address(const struct client *c, char out[CLIENT_ADDRESS_MAX]);
-void __wrap_client_local_address(const struct client *c, char out[CLIENT_ADDRESS_MAX]);
 
 static void fill_response(const struct response *r, struct dns_response *out)
 {
@@ -75,53 +70,15 @@ int __wrap_dns_query(const struct dns_query *q, struct dns_response *out, struct
     return err_set(e, ERR_MORE, "no response");
 }
 
-bool __wrap_screen_print(const struct buf *text)
+static void serve(const struct reply *request, struct buf *out)
 {
-    buf_append(&f.output, text->data, text->len);
-    return true;
-}
-
-int __wrap_client_open(struct client *c, struct err *e)
-{
-    if (f.needs_token)
-        return err_set(e, ERR_NOAUTH, "a token is required");
-    return f.info != NULL ? 0 : err_set(e, ERR_IO, "cannot connect");
-}
-
-static struct reply text_reply(const char *text)
-{
-    return (struct reply){.type = REPLY_TEXT, .text = xstrdup(text), .len = strlen(text)};
-}
-
-static struct reply list_reply(size_t n)
-{
-    return (struct reply){.type = REPLY_LIST, .items = xcheck(calloc(n, sizeof(struct reply))), .n = n};
-}
-
-int __wrap_client_call(struct client *c, const char *const *argv, size_t n, struct reply *out, struct err *e)
-{
-    *out = (struct reply){.type = REPLY_NULL};
-    if (strcmp(argv[0], "INFO") == 0)
-        *out = text_reply(f.info);
-    if (strcmp(argv[0], "VIRTUAL") == 0 && f.virtual_name != NULL) {
-        struct reply map = list_reply(2);
-        map.is_map = true;
-        map.items[0] = text_reply("name");
-        map.items[1] = text_reply(f.virtual_name);
-        *out = list_reply(1);
-        out->items[0] = map;
-    }
-    return 0;
-}
-
-void __wrap_client_server_address(const struct client *c, char out[CLIENT_ADDRESS_MAX])
-{
-    strcpy(out, f.server_address);
-}
-
-void __wrap_client_local_address(const struct client *c, char out[CLIENT_ADDRESS_MAX])
-{
-    strcpy(out, f.local_address);
+    const char *command = request->items[0].text;
+    if (strcmp(command, "INFO") == 0)
+        buf_printf(out, "$%zu\r\n%s\r\n", strlen(f.info), f.info);
+    else if (strcmp(command, "VIRTUAL") == 0 && f.virtual_name != NULL)
+        buf_printf(out, "*1\r\n%%1\r\n+name\r\n+%s\r\n", f.virtual_name);
+    else
+        buf_puts(out, "_\r\n");
 }
 
 /* ── helpers ── */
@@ -134,9 +91,11 @@ static int setup(void **state)
     assert_non_null(mkdtemp(f.root));
     snprintf(f.etc, sizeof(f.etc), "%s/etc", f.root);
     assert_int_equal(mkdir(f.etc, 0700), 0);
-    f.local_address = "10.0.0.9";
-    f.server_address = OURS;
-    cli = (struct cli){.is_json = true, .client.server = OURS};
+    net_init();
+    net.serve = serve;
+    net_a->local_address = "10.0.0.9";
+    net_a->address = OURS;
+    cli = (struct cli){.is_json = true, .client = {.server = OURS, .timeout_ms = 5000, .interrupt_fd = -1}};
     d = (struct doctor){.cli = &cli, .root = f.root, .check = "test", .resolv = {.search = " ", .ndots = 1}};
     unsetenv("LOCALDOMAIN");
     return 0;
@@ -168,6 +127,7 @@ static int teardown(void **state)
     buf_fini(&d.info);
     buf_fini(&d.advice);
     buf_fini(&f.output);
+    net_fini();
     return 0;
 }
 
@@ -203,7 +163,9 @@ static size_t run(void (*check)(struct doctor *d))
     buf_reset(&f.output);
     d.n_findings = 0;
     d.worst = DOCTOR_OK;
+    capture_begin();
     check(&d);
+    buf_puts(&f.output, capture_end());
     return d.n_findings;
 }
 
@@ -265,7 +227,7 @@ static void listener_must_exist_and_be_reachable(void **state)
                     "missing_listen:db,10.0.0.7:53\r\n");
     assert_string_equal(d.address, "10.0.0.7");
     assert_string_equal(d.port, "54");
-    f.server_address = "172.17.0.1"; /* The client is in a container. */
+    net_a->address = "172.17.0.1"; /* The client is in a container. */
     connect_to(INFO "dns_listen:127.0.0.1:53,172.17.0.1:53\r\n");
     assert_string_equal(d.address, "172.17.0.1");
 }
@@ -280,6 +242,7 @@ static void server_is_described_with_its_missing_listeners(void **state)
 
 static void server_is_found_by_dns_if_it_refuses_connections(void **state)
 {
+    net_a->socket_error = ECONNREFUSED;
     add_name_server(OURS);
     respond((struct response){"127.0.0.1", ".", .status = "NOERROR"});
     respond((struct response){OURS, "version.bind", "NOERROR", .records = {". CH TXT \"unbound 1.17\""}});
@@ -293,7 +256,7 @@ static void server_is_found_by_dns_if_it_refuses_connections(void **state)
 
 static void missing_token_is_an_error_with_advice(void **state)
 {
-    f.needs_token = true;
+    net_reply("INFO", "-NOAUTH a token is required");
     expect(doctor_server, DOCTOR_ERROR, "a token is required");
     assert_has(&f.output, "Use --token-file FILE");
 }
@@ -309,7 +272,7 @@ static void assert_advised_address(const char *snippet, const char *address)
 
 static void advice_for_other_hosts_avoids_loopback(void **state)
 {
-    f.server_address = "127.0.0.1";
+    net_a->address = "127.0.0.1";
     connect_to(INFO "dns_listen:127.0.0.1:53," OURS ":53\r\n" OWN_NODE);
     assert_advised_address("unbound", OURS);
     assert_advised_address("resolv", "nameserver 127.0.0.1");

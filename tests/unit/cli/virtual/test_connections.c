@@ -1,17 +1,22 @@
-/* Tests on virtual time which connections are moved, watched or reset. The kernel and the probes are fakes. */
+/* Tests on virtual time which connections are moved, watched or reset. The kernel is a fake, which takes the place of
+ * netfilter.c and reach.c, because these timelines would take minutes with the real one. */
+#include <fcntl.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
 #include "cli/virtual/connections.h"
 #include "cli/virtual/netfilter.h"
+#include "tests/lib/fakes/clock.h"
 
-#define WEB    "198.18.0.1:80"
-#define TARGET "10.1.0.1:81"
-#define FORMER "10.1.0.2:81"
-#define RESET  "abort 1; forget " FORMER "; log; "
+#define FDS_MAX 256
+#define WEB     "198.18.0.1:80"
+#define TARGET  "10.1.0.1:81"
+#define FORMER  "10.1.0.2:81"
+#define RESET   "abort 1; forget " FORMER "; "
 
 static struct {
     struct rule_target target;
@@ -21,40 +26,21 @@ static struct {
     struct tracked_connection connections[4];
     size_t n_connections;
     struct buf log;
-    uint64_t now_ms;
-    int answered_kind; /* The descriptor of a probe is its kind. */
-    int n_open_probes, program_rc;
+    int answered_kind, program_rc;
+    struct {
+        bool is_used;
+        int kind;
+    } probes[FDS_MAX]; /* by descriptor */
     bool has_no_route;
 } f;
 
 /* ── fakes ── */
 
-uint64_t __wrap_clock_mono_ms(void);
-int __wrap_cli_fail(int status, const char *format, ...);
-int __wrap_close(int fd);
-
-uint64_t __wrap_clock_mono_ms(void)
-{
-    return f.now_ms;
-}
-
-int __wrap_cli_fail(int status, const char *format, ...)
-{
-    buf_puts(&f.log, "log; ");
-    return status;
-}
-
-int __wrap_close(int fd)
-{
-    f.n_open_probes--;
-    return 0;
-}
-
 int netfilter_list(bool is_v6, bool is_pending, struct buf *out, struct err *e)
 {
     assert_false(is_v6);
     buf_append(out, f.connections, f.n_connections * sizeof(*f.connections));
-    return f.program_rc;
+    return f.program_rc != 0 ? err_set(e, f.program_rc, "conntrack failed") : 0;
 }
 
 void netfilter_forget(const struct tracked_connection *c)
@@ -73,13 +59,16 @@ int reach_probe_start(const struct ip_endpoint *at, enum reach_probe kind)
 {
     if (f.has_no_route)
         return -1;
-    f.n_open_probes++;
-    return (int)kind;
+    int fd = dup(STDERR_FILENO);
+    assert_in_range(fd, 0, FDS_MAX - 1);
+    f.probes[fd].is_used = true;
+    f.probes[fd].kind = (int)kind;
+    return fd;
 }
 
 bool reach_probe_is_answered(int fd)
 {
-    return fd == f.answered_kind;
+    return fd >= 0 && f.probes[fd].kind == f.answered_kind;
 }
 
 void reach_source(const struct ip_endpoint *at, struct ip_endpoint *out)
@@ -111,7 +100,7 @@ static struct tracked_connection *track(enum tracked_state state, const char *at
 static void run_for(unsigned seconds)
 {
     for (unsigned i = 0; i < 2 * seconds; i++) {
-        f.now_ms += 500;
+        fake_now_ms += 500;
         connections_tick(&f.watch, &f.table);
     }
 }
@@ -129,6 +118,7 @@ static int set_up(void **state)
     f.target = (struct rule_target){.at = endpoint(TARGET), .is_up = true};
     f.web = (struct virtual_entry){.at = endpoint(WEB), .targets = &f.target, .n_targets = 1};
     f.table = (struct virtual_table){.entries = &f.web, .n = 1};
+    fake_now_ms = 0;
     f.answered_kind = N_REACH_PROBES;
     return 0;
 }
@@ -139,7 +129,9 @@ static int tear_down(void **state)
     f.n_connections = 0;
     run_for(12);
     buf_fini(&f.log);
-    return f.watch.n != 0 || f.n_open_probes != 0;
+    for (int fd = 0; fd < FDS_MAX; fd++)
+        assert_false(f.probes[fd].is_used && fcntl(fd, F_GETFD) >= 0);
+    return f.watch.n != 0;
 }
 
 /* ── tests ── */
@@ -198,7 +190,7 @@ static void a_stall_of_the_loader_is_no_silence(void **state)
 {
     track(TRACKED_OPEN, FORMER);
     review();
-    f.now_ms += 60000;
+    fake_now_ms += 60000;
     run_for(5);
     assert_did("");
 }
@@ -221,17 +213,16 @@ static void only_the_replaced_holder_is_reset_at_once(void **state)
     f.web.replaced = endpoint(FORMER);
     f.web.has_replaced = true;
     review();
-    assert_did("abort 2; forget " FORMER "; log; ");
+    assert_did("abort 2; forget " FORMER "; ");
 }
 
-static void a_failed_listing_is_reported_once_and_is_not_used(void **state)
+static void a_failed_listing_is_not_used(void **state)
 {
     track(TRACKED_PENDING, FORMER);
     f.web.has_lost_target = true;
     f.program_rc = ERR_UNAVAILABLE;
     review();
-    review();
-    assert_did("log; ");
+    assert_did("");
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
@@ -245,7 +236,7 @@ int main(void)
         TEST(a_stall_of_the_loader_is_no_silence),
         TEST(a_target_that_is_up_again_keeps_its_connections),
         TEST(only_the_replaced_holder_is_reset_at_once),
-        TEST(a_failed_listing_is_reported_once_and_is_not_used),
+        TEST(a_failed_listing_is_not_used),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

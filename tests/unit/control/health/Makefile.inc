@@ -2,7 +2,6 @@ unit_tests += \
 	tests/unit/control/health/test_guard \
 	tests/unit/control/health/test_hold \
 	tests/unit/control/health/test_options \
-	tests/unit/control/health/test_probe_exchange \
 	tests/unit/control/health/test_probe_grpc \
 	tests/unit/control/health/test_probe_net \
 	tests/unit/control/health/test_probe_script \
@@ -16,7 +15,6 @@ tests_unit_control_health_test_probe_grpc_SOURCES = tests/unit/control/health/te
 tests_unit_control_health_test_probe_grpc_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_control_health_test_probe_net_SOURCES = tests/unit/control/health/test_probe_net.c $(http_target) $(probe_fixture)
 tests_unit_control_health_test_probe_net_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
-tests_unit_control_health_test_probe_net_LDFLAGS = $(AM_LDFLAGS) -Wl,--wrap=curl_easy_setopt
 tests_unit_control_health_test_probe_script_SOURCES = tests/unit/control/health/test_probe_script.c $(probe_fixture) $(heap)
 tests_unit_control_health_test_probe_script_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_control_health_test_probe_script_LDFLAGS = $(WRAP_HEAP)
@@ -27,7 +25,3 @@ tests_unit_control_health_test_hold_SOURCES = tests/unit/control/health/test_hol
 	$(virtual_timers)
 tests_unit_control_health_test_hold_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_control_health_test_hold_LDFLAGS = $(WRAP_HEAP) $(WRAP_TIMERS)
-tests_unit_control_health_test_probe_exchange_SOURCES = tests/unit/control/health/test_probe_exchange.c $(heap) \
-	$(virtual_timers)
-tests_unit_control_health_test_probe_exchange_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
-tests_unit_control_health_test_probe_exchange_LDFLAGS = $(WRAP_HEAP) $(WRAP_TIMERS) -Wl,--wrap=ev_io_start,--wrap=ev_io_stop

@@ -21,25 +21,18 @@ static struct {
     struct holds holds;
     struct {
         int ours, theirs;
-        bool is_watched;
     } connections[CONNECTIONS_MAX];
     int n;
-    long n_blocks; /* allocated before the test */
+    unsigned n_reported; /* connections that the target has closed */
+    long n_blocks;       /* allocated before the test */
 } f;
 
 /* These functions take the place of idle.c. */
 
-void idle_watch(struct idle_connections *c, int fd, uint64_t endpoint)
+static void on_closed(void *arg, uint64_t endpoint)
 {
     assert_int_equal(endpoint, ENDPOINT);
-    f.connections[f.n - 1].is_watched = fd == f.connections[f.n - 1].ours;
-}
-
-void idle_unwatch(struct idle_connections *c, int fd)
-{
-    for (int i = 0; i < f.n; i++)
-        if (f.connections[i].ours == fd)
-            f.connections[i].is_watched = false;
+    f.n_reported++;
 }
 
 static int setup(void **state)
@@ -47,6 +40,7 @@ static int setup(void **state)
     memset(&f, 0, sizeof(f));
     f.n_blocks = heap_live();
     virtual_timers_reset(100 * MINUTE_MS);
+    idle_init(&f.idle, &(struct prober_options){.loop = ev_loop_new(0), .closed = on_closed});
     holds_init(&f.holds, &f.idle);
     return 0;
 }
@@ -54,6 +48,8 @@ static int setup(void **state)
 static int teardown(void **state)
 {
     holds_fini(&f.holds);
+    idle_fini(&f.idle);
+    ev_loop_destroy(f.idle.loop);
     assert_int_equal(heap_live(), f.n_blocks);
     assert_int_equal(virtual_timers_next_ms(), UINT64_MAX);
     for (int i = 0; i < f.n; i++) {
@@ -81,7 +77,6 @@ static bool is_open(int i)
 {
     char byte;
     bool has_ended = recv(f.connections[i].theirs, &byte, 1, MSG_DONTWAIT) == 0;
-    assert_int_equal(f.connections[i].is_watched, !has_ended);
     return !has_ended;
 }
 
@@ -119,16 +114,26 @@ static void second_connection_is_held_if_it_responds_beside_the_first(void **sta
     assert_true(is_open(held));
 }
 
+static void only_the_end_of_the_held_connection_is_reported(void **state)
+{
+    int held = pass_test();
+    shutdown(f.connections[held - 1].theirs, SHUT_WR);
+    ev_run(f.idle.loop, EVRUN_NOWAIT);
+    assert_int_equal(f.n_reported, 0);
+    shutdown(f.connections[held].theirs, SHUT_WR);
+    ev_run(f.idle.loop, EVRUN_NOWAIT);
+    assert_int_equal(f.n_reported, 1);
+}
+
 static void first_connection_is_released_if_the_second_waits(void **state)
 {
     struct hold *h = begin_test(40);
     virtual_timers_advance(100);
     int second = open_connection(h);
-    virtual_timers_advance(49);
     assert_true(is_open(second - 1));
-    virtual_timers_advance(1);
+    virtual_timers_advance(500);
     assert_false(is_open(second - 1));
-    assert_false(hold_end(h, HOLD_RESPONDED, 150));
+    assert_false(hold_end(h, HOLD_RESPONDED, 600));
     assert_false(is_open(second));
 }
 
@@ -251,17 +256,20 @@ static void lack_of_memory_holds_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(second_connection_is_held_if_it_responds_beside_the_first),
-        TEST(first_connection_is_released_if_the_second_waits),
-        TEST(replacement_needs_a_test_only_if_its_predecessor_has_gone),
-        TEST(failure_releases_all_connections),
-        TEST(connection_that_libcurl_closes_is_left_alone_and_proves_nothing),
-        TEST(three_tests_are_allowed_in_a_row_and_then_one_a_minute),
-        TEST(held_connection_is_used_but_not_replaced_while_no_test_is_allowed),
-        TEST(long_test_counts_more_until_the_target_restarts),
-        TEST(slow_target_is_not_tested),
-        TEST(connection_is_released_two_minutes_after_the_last_probe),
-        TEST(lack_of_memory_holds_nothing),
+        cmocka_unit_test_setup_teardown(second_connection_is_held_if_it_responds_beside_the_first, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_the_end_of_the_held_connection_is_reported, setup, teardown),
+        cmocka_unit_test_setup_teardown(first_connection_is_released_if_the_second_waits, setup, teardown),
+        cmocka_unit_test_setup_teardown(replacement_needs_a_test_only_if_its_predecessor_has_gone, setup, teardown),
+        cmocka_unit_test_setup_teardown(failure_releases_all_connections, setup, teardown),
+        cmocka_unit_test_setup_teardown(connection_that_libcurl_closes_is_left_alone_and_proves_nothing, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(three_tests_are_allowed_in_a_row_and_then_one_a_minute, setup, teardown),
+        cmocka_unit_test_setup_teardown(held_connection_is_used_but_not_replaced_while_no_test_is_allowed, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(long_test_counts_more_until_the_target_restarts, setup, teardown),
+        cmocka_unit_test_setup_teardown(slow_target_is_not_tested, setup, teardown),
+        cmocka_unit_test_setup_teardown(connection_is_released_two_minutes_after_the_last_probe, setup, teardown),
+        cmocka_unit_test_setup_teardown(lack_of_memory_holds_nothing, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

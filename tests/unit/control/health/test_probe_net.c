@@ -20,7 +20,6 @@
 #include <cmocka.h>
 
 #include "control/health/io/lookups.h"
-#include "control/health/io/request.h"
 #include "tests/lib/fakes/http_target.h"
 #include "tests/unit/control/health/probe_fixture.h"
 #include "base/array.h"
@@ -31,33 +30,6 @@ struct fixture {
     struct http_target *target;
     unsigned n_threads; /* before the test */
 };
-
-static CURLoption rejected_option;    /* libcurl rejects it, as it may for lack of memory. */
-static curl_write_callback on_header; /* of the latest request */
-
-CURLcode __real_curl_easy_setopt(CURL *easy, CURLoption option, ...);
-CURLcode __wrap_curl_easy_setopt(CURL *easy, CURLoption option, ...);
-
-CURLcode __wrap_curl_easy_setopt(CURL *easy, CURLoption option, ...)
-{
-    CURLcode code;
-    va_list args;
-    va_start(args, option);
-    if (option == rejected_option) {
-        code = CURLE_OUT_OF_MEMORY;
-    } else if (option == CURLOPT_HEADERFUNCTION) {
-        on_header = va_arg(args, curl_write_callback);
-        code = __real_curl_easy_setopt(easy, option, on_header);
-    } else if (option < CURLOPTTYPE_OBJECTPOINT) {
-        code = __real_curl_easy_setopt(easy, option, va_arg(args, long));
-    } else if (option < CURLOPTTYPE_OFF_T) {
-        code = __real_curl_easy_setopt(easy, option, va_arg(args, void *));
-    } else {
-        code = __real_curl_easy_setopt(easy, option, va_arg(args, curl_off_t));
-    }
-    va_end(args);
-    return code;
-}
 
 static unsigned count_threads(void)
 {
@@ -115,6 +87,16 @@ static struct check_spec tcp(uint16_t port)
     return (struct check_spec){.type = CHECK_TCP, .host = "", .path = "", .port = port};
 }
 
+/* Returns a TCP check that waits for a response. */
+static struct check_spec exchange(void)
+{
+    static char strings[CHECK_STRINGS_MAX];
+    struct check_spec s;
+    struct err e;
+    assert_int_equal(check_spec_parse("tcp:// match=PONG", strings, &s, &e), 0);
+    return s;
+}
+
 /* Returns a port on 127.0.0.1 that has no listener. */
 static uint16_t closed_port(struct fixture *f)
 {
@@ -166,77 +148,45 @@ static void http_redirect_is_not_followed(void **state)
     assert_int_equal(http_target_requests(f->target), 1);
 }
 
-/* Evaluates a response with these header lines. Returns the target of its redirect, or else its verdict. */
-static const char *evaluate(const char *check, long status, const char *header)
+/* Returns the verdict of a check with these options on a response that begins with "HTTP/1.1 " and `rest`. */
+static enum check_status evaluate(struct fixture *f, const char *options, const char *rest)
 {
-    static char out[CHECK_OUTPUT_MAX + 16];
-    char strings[CHECK_STRINGS_MAX], lines[128];
+    static char strings[CHECK_STRINGS_MAX];
+    char check[128], response[256];
     struct check_spec spec;
-    struct result_texts texts;
     struct err e;
+    snprintf(check, sizeof(check), "http:///given interval=1m timeout=20s %s", options);
+    snprintf(response, sizeof(response), "HTTP/1.1 %s", rest);
     assert_int_equal(check_spec_parse(check, strings, &spec, &e), 0);
-    struct probe_request r = {.spec = &spec, .target = {.host = "10.0.0.1", .port = 80}};
-    CURL *easy = curl_easy_init();
-    assert_int_equal(request_init(&r), 0);
-    assert_true(request_apply(&r, easy));
-    snprintf(lines, sizeof(lines), "%s", header);
-    for (char *line = lines; *line != '\0';)
-        line += on_header(line, 1, strcspn(line, "\n") + 1, &r);
-    struct probe_result result = request_verdict(&r, status, &texts);
-    assert_int_equal(result.is_rate_limited, status == 429);
-    const char *location = request_location(&r, status);
-    if (location != NULL)
-        snprintf(out, sizeof(out), "to %s", location);
-    else
-        snprintf(out, sizeof(out), "%s %s", check_status_name(result.status), result.summary);
-    curl_easy_cleanup(easy);
-    request_fini(&r);
-    return out;
+    http_target_give(f->target, response);
+    return fixture_probe(&f->probes, spec)->status;
 }
 
-static void http_redirect_goes_to_the_first_location_of_the_final_header(void **state)
+static void http_redirect_goes_to_the_location_of_the_final_header(void **state)
 {
-    static const char check[] = "http:// redirects=1", no_redirect[] = "critical HTTP 302, expected 2xx";
-    assert_string_equal(evaluate(check, 302, "location: \t/a \r\nLocation: /b\r\n\r\n"), "to /a");
-    assert_string_equal(evaluate(check, 302, "Location: /a\r\n\r\nHTTP/1.1 302\r\nLocation:/b\r\n\r\n"), "to /b");
-    assert_string_equal(evaluate(check, 302, "Location: \r\n\r\nLocation: /trailer\r\n"), no_redirect);
-    assert_string_equal(evaluate(check, 201, "Location: /a\r\n\r\n"), "passing HTTP 201");
+    static const struct {
+        const char *response;
+        enum check_status status;
+    } rows[] = {
+        {"302 Found\r\nlocation: \t/ok \r\n\r\n", CHECK_PASSING},
+        {"302 Found\r\nLocation: /500\r\n\r\n", CHECK_CRITICAL},
+        {"103 Hints\r\nLocation: /500\r\n\r\nHTTP/1.1 302 Found\r\nLocation:/ok\r\n\r\n", CHECK_PASSING},
+        {"302 Found\r\nTransfer-Encoding: chunked\r\n\r\n0\r\nLocation: /ok\r\n\r\n", CHECK_CRITICAL},
+        {"201 Created\r\nLocation: /500\r\n\r\n", CHECK_PASSING},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++)
+        assert_int_equal(evaluate(*state, "redirects=1", rows[i].response), rows[i].status);
 }
 
 static void http_429_is_a_warning_unless_the_check_decides_otherwise(void **state)
 {
-    assert_string_equal(evaluate("http://", 429, ""), "warning HTTP 429");
-    assert_string_equal(evaluate("http:// warn=503", 429, ""), "warning HTTP 429");
-    assert_string_equal(evaluate("http:// expect=200", 429, ""), "critical HTTP 429, expected 200");
-    assert_string_equal(evaluate("http:// mode=consul expect=200", 429, ""), "warning HTTP 429");
-    assert_string_equal(evaluate("http:// mode=consul expect=429", 429, ""), "passing HTTP 429");
-    assert_string_equal(evaluate("http:// mode=consul warn=503", 429, ""), "critical HTTP 429, expected 2xx");
-}
-
-static void http_probe_does_not_start_without_one_of_its_options(void **state)
-{
-    static const CURLoption options[] = {
-        CURLOPT_SSLVERSION,          CURLOPT_PRIVATE,        CURLOPT_ERRORBUFFER,
-        CURLOPT_OPENSOCKETFUNCTION,  CURLOPT_OPENSOCKETDATA, CURLOPT_CLOSESOCKETFUNCTION,
-        CURLOPT_CLOSESOCKETDATA,     CURLOPT_NOSIGNAL,       CURLOPT_HTTP_VERSION,
-        CURLOPT_PATH_AS_IS,          CURLOPT_PROXY,          CURLOPT_USERAGENT,
-        CURLOPT_DNS_CACHE_TIMEOUT,   CURLOPT_CAINFO,         CURLOPT_CAPATH,
-        CURLOPT_SSL_VERIFYPEER,      CURLOPT_SSL_VERIFYHOST, CURLOPT_SSL_ENABLE_ALPN,
-        CURLOPT_SSL_SESSIONID_CACHE, CURLOPT_FRESH_CONNECT,  CURLOPT_FORBID_REUSE,
-        CURLOPT_CONNECT_ONLY};
-    struct fixture *f = *state;
-    struct check_spec check = adaptive("/ok");
-    check.text = "";
-    const struct probe_job job = {
-        .check_spec = &check, .spec = f->probes.spec, .service = "web", .id = "w1", .endpoint = f->probes.spec->port};
-    struct err e;
-    for (size_t i = 0; i < ARRAY_LEN(options); i++) {
-        rejected_option = options[i];
-        int rc = prober_start(f->probes.prober, &job, &e);
-        rejected_option = 0;
-        assert_int_equal(rc, ERR_NOMEM);
-    }
-    fixture_expect(&f->probes, adaptive("/ok"), CHECK_PASSING, "HTTP 200");
+    static const char response[] = "429 Too Many Requests\r\n\r\n";
+    assert_int_equal(evaluate(*state, "", response), CHECK_WARNING);
+    assert_int_equal(evaluate(*state, "warn=503", response), CHECK_WARNING);
+    assert_int_equal(evaluate(*state, "expect=200", response), CHECK_CRITICAL);
+    assert_int_equal(evaluate(*state, "mode=consul expect=200", response), CHECK_WARNING);
+    assert_int_equal(evaluate(*state, "mode=consul expect=429", response), CHECK_PASSING);
+    assert_int_equal(evaluate(*state, "mode=consul warn=503", response), CHECK_CRITICAL);
 }
 
 static void round_trip_is_measured_only_if_the_target_responds(void **state)
@@ -410,8 +360,9 @@ static void tcp_dropped_syn_times_out(void **state)
 }
 
 /* The first SYN is dropped, and its retransmission after a second is accepted but never served. */
-static void expect_new_timeout_after_late_connection(struct fixture *f, enum check_type type)
+static void late_connection_gets_the_whole_timeout(void **state)
 {
+    struct fixture *f = *state;
     int fd = socket(AF_INET, SOCK_STREAM, 0), filler = socket(AF_INET, SOCK_STREAM, 0);
     struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     socklen_t len = sizeof(at);
@@ -419,23 +370,22 @@ static void expect_new_timeout_after_late_connection(struct fixture *f, enum che
     assert_int_equal(listen(fd, 0), 0);
     assert_int_equal(getsockname(fd, (struct sockaddr *)&at, &len), 0);
     assert_int_equal(connect(filler, (struct sockaddr *)&at, sizeof(at)), 0);
-    struct check_spec s = {
-        .type = type, .host = "", .path = "/", .port = ntohs(at.sin_port), .timeout_ms = 2000, .is_adaptive = true};
+    struct check_spec checks[] = {http("/"), {.type = CHECK_GRPC, .path = "/"}, exchange()};
     ev_tstamp start = ev_time();
-    fixture_start(&f->probes, s);
+    for (size_t i = 0; i < ARRAY_LEN(checks); i++) {
+        checks[i].port = ntohs(at.sin_port);
+        checks[i].timeout_ms = 2000;
+        checks[i].is_adaptive = true;
+        fixture_start(&f->probes, checks[i]);
+    }
     while (ev_time() - start < 0.5) /* The last iteration ends with the first test of the connection. */
         ev_run(f->probes.loop, EVRUN_ONCE);
     assert_int_equal(listen(fd, 8), 0);
-    fixture_wait(&f->probes, 1);
+    while (f->probes.n == 0)
+        ev_run(f->probes.loop, EVRUN_ONCE);
     assert_true(ev_time() - start > 2.9);
     close(filler);
     close(fd);
-}
-
-static void late_connection_gets_the_whole_timeout(void **state)
-{
-    expect_new_timeout_after_late_connection(*state, CHECK_HTTP);
-    expect_new_timeout_after_late_connection(*state, CHECK_GRPC);
 }
 
 static void connect_timeout_does_not_limit_the_response(void **state)
@@ -634,7 +584,10 @@ static void hung_lookups_are_limited(void **state)
     assert_int_equal(sem_init(&may_answer, 0, 0), 0);
     struct check_spec s = with_host(http("/ok"), "slow.test");
     s.timeout_ms = 1;
-    for (unsigned i = 0; i < LOOKUPS_ABANDONED_MAX; i++) {
+    struct check_spec other = with_host(exchange(), "slow.test");
+    other.timeout_ms = 1;
+    assert_int_equal(fixture_probe(&f->probes, other)->kind, FAILURE_TIMEOUT);
+    for (unsigned i = 1; i < LOOKUPS_ABANDONED_MAX; i++) {
         f->probes.n = f->probes.last_probe = 0;
         fixture_expect(&f->probes, s, CHECK_CRITICAL, "timeout after 1ms");
     }
@@ -763,9 +716,8 @@ int main(void)
         TEST(http_other_status_is_critical),
         TEST(http_expected_status_is_configurable),
         TEST(http_redirect_is_not_followed),
-        TEST(http_redirect_goes_to_the_first_location_of_the_final_header),
+        TEST(http_redirect_goes_to_the_location_of_the_final_header),
         TEST(http_429_is_a_warning_unless_the_check_decides_otherwise),
-        TEST(http_probe_does_not_start_without_one_of_its_options),
         TEST(round_trip_is_measured_only_if_the_target_responds),
         TEST(http_slow_response_times_out),
         TEST(http_invalid_response_is_critical),

@@ -8,7 +8,6 @@ tests_unit_control_sync_test_export_SOURCES = tests/unit/control/sync/test_expor
 tests_unit_control_sync_test_export_LDFLAGS = $(WRAP_HEAP)
 tests_unit_control_sync_test_import_SOURCES = tests/unit/control/sync/test_import.c $(etcd_model_sources)
 tests_unit_control_sync_test_consul_SOURCES = tests/unit/control/sync/test_consul.c $(heap) \
-	$(virtual_timers) $(dns_fixture) $(config_fixture)
+	$(virtual_timers) $(fake_log) $(dns_fixture) $(config_fixture)
 tests_unit_control_sync_test_consul_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
-tests_unit_control_sync_test_consul_LDFLAGS = $(WRAP_HEAP) $(WRAP_TIMERS) \
-	-Wl,--wrap=log_event,--wrap=answer_db_set_view,--wrap=curl_easy_setopt,--wrap=curl_easy_getinfo
+tests_unit_control_sync_test_consul_LDFLAGS = $(WRAP_HEAP) $(WRAP_TIMERS) $(WRAP_LOG)

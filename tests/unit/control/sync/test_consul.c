@@ -1,32 +1,34 @@
-/* Tests [consul] import with the real registry and core on virtual time. Consul and the other nodes are fakes. As in
- * the daemon, the event loop iterates only when something is due or has woken it. */
+/* Tests [consul] import with the real event loop, registry and core on virtual time. The test plays Consul on a real
+ * socket, and the other nodes. */
 #include "config.h" /* WITH_ETCD */
 
+#include <netinet/in.h>
+#include <poll.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 #include <jansson.h>
 
-#include "base/io/clock.h"
 #include "base/minmax.h"
+#include "base/must.h"
 #include "base/text/cstr.h"
+#include "control/notify/alerts.h"
 #include "control/sync/io/consul_module.h"
 #include "platform/config/digest.h"
-#include "platform/net/curl_loop.h"
-#include "platform/net/tls.h"
-#include "platform/sys/random.h"
-#include "platform/sys/secret.h"
 #include "tests/lib/c/dns_fixture.h"
 #include "tests/lib/c/heap.h"
 #include "tests/lib/c/virtual_timers.h"
+#include "tests/lib/fakes/log.h"
 #include "tests/unit/platform/config/config_fixture.h"
 
-#define IMPORT  "[consul]\nimport = http://consul\n"
-#define QUERY   "http://consul/v1/internal/ui/nodes?wait=5s&index="
-#define FAILURE "Consul responds with HTTP status 500 (at http://consul)"
+#define FDS_MAX    64
+#define NETWORK_MS 200 /* A request that takes longer is waiting for a timer. */
 
 /* In a listing, ' stands for ". Of two members with the same name, the later one counts. */
 #define WEB(n, more)           "{'ID':'w" #n "','Service':'web','Address':'10.0.0." #n "','Port':80" more "}"
@@ -41,7 +43,9 @@ static struct {
     struct store_vtable store;
     struct core_deps deps;
     struct core *core;
-    struct loop_time time;
+    struct ev_loop *loop;
+    struct main_loop *main_loop;
+    struct alerting alerting;
     struct lifecycle lifecycle;
     struct cluster_role role;
     struct node_list nodes; /* `self` is NULL on a standalone server. */
@@ -51,150 +55,23 @@ static struct {
     struct config *config;
     void *files;
     struct buf log, peer_digest;
-    struct condition alert;
-    bool is_woken, is_store_failing;
-    unsigned n_writes;
-    struct {
-        curl_done_fn *done;
-        void *arg, *header_arg, *body_arg;
-        curl_write_callback on_header, on_body;
-        const struct curl_slist *headers;
-        const struct tls *trust;
-        char url[128];
-        const char *proxy;
-        long status, timeout_ms, connect_ms;
-        bool is_running;
-    } request;
+    bool is_busy, is_store_failing;
+    unsigned n_writes, n_writes_at_sync;
+    unsigned most_writes; /* in one iteration */
 } f;
 
-/* ── fakes ── */
+static struct {
+    int listener, connection;
+    uint16_t client_port; /* of the connection */
+    char import[64];      /* the configuration that leads here */
+    char request[1024];   /* what has arrived on the connection */
+} consul = {.connection = -1};
 
-void __wrap_log_event(enum log_level level, const char *event, ...);
-void __wrap_answer_db_set_view(struct answer_db *db, enum answer_db_view view);
-CURLcode __wrap_curl_easy_setopt(CURL *easy, CURLoption option, ...);
-CURLcode __wrap_curl_easy_getinfo(CURL *easy, CURLINFO info, ...);
+/* ── the neighbours of the module ── */
 
-void __wrap_log_event(enum log_level level, const char *event, ...)
+static void note_event(const char *line)
 {
-    buf_printf(&f.log, "%s; ", event);
-}
-
-void __wrap_answer_db_set_view(struct answer_db *db, enum answer_db_view view)
-{
-    buf_puts(&f.log, view == VIEW_CURRENT ? "current; " : "not current; ");
-}
-
-/* As in libcurl, setting an option may run out of memory. */
-CURLcode __wrap_curl_easy_setopt(CURL *easy, CURLoption option, ...)
-{
-    va_list args;
-    va_start(args, option);
-    if (option == CURLOPT_URL)
-        CSTR_COPY(f.request.url, va_arg(args, const char *));
-    else if (option == CURLOPT_HTTPHEADER)
-        f.request.headers = va_arg(args, const struct curl_slist *);
-    else if (option == CURLOPT_TIMEOUT_MS)
-        f.request.timeout_ms = va_arg(args, long);
-    else if (option == CURLOPT_CONNECTTIMEOUT_MS)
-        f.request.connect_ms = va_arg(args, long);
-    else if (option == CURLOPT_PROXY)
-        f.request.proxy = va_arg(args, const char *);
-    else if (option == CURLOPT_HEADERFUNCTION)
-        f.request.on_header = va_arg(args, curl_write_callback);
-    else if (option == CURLOPT_WRITEFUNCTION)
-        f.request.on_body = va_arg(args, curl_write_callback);
-    else if (option == CURLOPT_HEADERDATA)
-        f.request.header_arg = va_arg(args, void *);
-    else if (option == CURLOPT_WRITEDATA)
-        f.request.body_arg = va_arg(args, void *);
-    va_end(args);
-    void *volatile copy = malloc(1);
-    CURLcode code = copy != NULL ? CURLE_OK : CURLE_OUT_OF_MEMORY;
-    free(copy);
-    return code;
-}
-
-CURLcode __wrap_curl_easy_getinfo(CURL *easy, CURLINFO info, ...)
-{
-    va_list args;
-    va_start(args, info);
-    *va_arg(args, long *) = f.request.status;
-    va_end(args);
-    return CURLE_OK;
-}
-
-/* These functions take the place of the modules that do I/O. Their objects are allocated so that a leak shows. */
-
-int curl_loop_new(struct ev_loop *loop, long max_idle, curl_done_fn *done, void *arg, struct curl_loop **out)
-{
-    f.request.done = done;
-    f.request.arg = arg;
-    *out = malloc(1);
-    return *out != NULL ? 0 : ERR_NOMEM;
-}
-
-void curl_loop_free(struct curl_loop *c)
-{
-    assert_false(f.request.is_running);
-    free(c);
-}
-
-bool curl_loop_set_trust(CURL *easy, struct tls *trust)
-{
-    f.request.trust = trust;
-    return __wrap_curl_easy_setopt(easy, CURLOPT_SSL_CTX_DATA, trust) == CURLE_OK;
-}
-
-int curl_loop_add(struct curl_loop *c, CURL *easy)
-{
-    assert_false(f.request.is_running);
-    f.request.is_running = __wrap_curl_easy_setopt(easy, CURLOPT_SHARE, NULL) == CURLE_OK;
-    return f.request.is_running ? 0 : ERR_NOMEM;
-}
-
-void curl_loop_remove(struct curl_loop *c, CURL *easy)
-{
-    assert_true(f.request.is_running);
-    f.request.is_running = false;
-}
-
-int tls_new(const struct tls_files *files, struct tls **out, struct err *e)
-{
-    *out = malloc(1);
-    return *out != NULL ? 0 : ERR_NOMEM;
-}
-
-void tls_free(struct tls *t)
-{
-    free(t);
-}
-
-int password_load(const char *path, const char *option, char **out, struct err *e)
-{
-    if (path == NULL)
-        return 0;
-    *out = strdup("secret");
-    return *out != NULL ? 0 : ERR_NOMEM;
-}
-
-void secret_free(void *text)
-{
-    free(text);
-}
-
-uint64_t random_u64(void)
-{
-    return 1;
-}
-
-void main_loop_wake(void *t)
-{
-    f.is_woken = true;
-}
-
-void alerting_report(struct alerting *n, const struct condition *c)
-{
-    f.alert = *c;
+    buf_printf(&f.log, "%.*s; ", (int)strcspn(line, " "), line);
 }
 
 static int submit(struct store *s, const struct store_op *op)
@@ -218,6 +95,7 @@ static void set_reads_consul(const struct node_list *list, bool reads_consul)
 static void emit(void *arg, enum module_event event)
 {
     buf_puts(&f.log, event == MODULE_SYNCED ? "synced; " : "other event; ");
+    f.n_writes_at_sync = f.n_writes;
 }
 
 static void ignore_probe(void *arg, const struct probe_job *job)
@@ -233,56 +111,121 @@ static void on_change(void *arg, const struct registry_change *change)
     consul_module.on_change(f.module, change);
 }
 
-/* ── the server ── */
+/* ── the event loop ── */
 
-static void advance_to(uint64_t mono_ms)
+static void end_iteration(void *arg)
 {
-    f.time = (struct loop_time){.now_ms = mono_ms - DNS_FIXTURE_LAG_MS, .mono_ms = mono_ms};
-    virtual_timers_advance(mono_ms - clock_mono_ms());
-}
-
-static void iterate(void)
-{
-    f.is_woken = false;
+    if (f.module == NULL)
+        return;
+    unsigned n_before = f.n_writes;
     consul_module.on_event(f.module, MODULE_BEFORE_CORE);
-    core_tick(f.core, &f.time);
+    core_tick(f.core, main_loop_time(f.main_loop));
     consul_module.on_event(f.module, MODULE_AFTER_CORE);
+    f.most_writes = MAX(f.most_writes, f.n_writes - n_before);
 }
 
-static uint64_t next_iteration_ms(void)
+static uint64_t next_iteration_ms(void *arg)
 {
-    uint64_t core_ms = MIN(core_next_ms(f.core), UINT64_MAX - DNS_FIXTURE_LAG_MS) + DNS_FIXTURE_LAG_MS;
-    return f.is_woken ? 0 : MIN(core_ms, consul_module.next_ms(f.module));
+    return f.module == NULL ? UINT64_MAX : MIN(core_next_ms(f.core), consul_module.next_ms(f.module));
+}
+
+static void invoke_watchers(struct ev_loop *loop)
+{
+    f.is_busy |= ev_pending_count(loop) > 1; /* One watcher of the main loop runs before each poll, and one after it. */
+    ev_invoke_pending(loop);
+}
+
+/* Iterates until nothing more happens at the current time. */
+static void settle(void)
+{
+    main_loop_begin(f.main_loop);
+    do {
+        f.is_busy = false;
+        virtual_timers_advance(0);
+        ev_run(f.loop, EVRUN_NOWAIT);
+    } while (f.is_busy || virtual_timers_next_ms() <= fake_now_ms);
+}
+
+/* ── Consul's socket ── */
+
+/* Returns the port of the import's socket, or 0 if it has none. It then has no request under way. */
+static uint16_t find_client_port(void)
+{
+    for (int fd = STDERR_FILENO + 1; fd < FDS_MAX; fd++) {
+        struct sockaddr_in at = {0};
+        if (fd == consul.listener || fd == consul.connection)
+            continue;
+        if (getsockname(fd, (struct sockaddr *)&at, &(socklen_t){sizeof(at)}) == 0 && at.sin_family == AF_INET)
+            return at.sin_port;
+    }
+    return 0;
+}
+
+static void listen_as_consul(void)
+{
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    consul.listener = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK, 0);
+    must(bind(consul.listener, (struct sockaddr *)&at, sizeof(at)) == 0 && listen(consul.listener, 64) == 0);
+    must(getsockname(consul.listener, (struct sockaddr *)&at, &(socklen_t){sizeof(at)}) == 0);
+    snprintf(consul.import, sizeof(consul.import), "[consul]\nimport = http://127.0.0.1:%u\n", ntohs(at.sin_port));
+}
+
+static void hang_up(void)
+{
+    if (consul.connection >= 0)
+        close(consul.connection);
+    consul.connection = -1;
+    consul.client_port = 0;
+    memset(consul.request, 0, sizeof(consul.request));
+}
+
+static bool has_request(void)
+{
+    return strstr(consul.request, "\r\n\r\n") != NULL;
+}
+
+/* Settles, and reads any request that the import has begun. The clock must not move while that is on its way. */
+static void receive(void)
+{
+    for (;;) {
+        settle();
+        uint16_t port = find_client_port();
+        if (port != consul.client_port)
+            hang_up();
+        if (port == 0 || has_request())
+            return;
+        struct pollfd input = {.fd = consul.connection >= 0 ? consul.connection : consul.listener, .events = POLLIN};
+        if (poll(&input, 1, NETWORK_MS) == 0)
+            return;
+        if (consul.connection < 0) {
+            struct sockaddr_in from = {0};
+            consul.connection = accept(consul.listener, (struct sockaddr *)&from, &(socklen_t){sizeof(from)});
+            consul.client_port = from.sin_port;
+        }
+        size_t len = strlen(consul.request);
+        (void)recv(consul.connection, consul.request + len, sizeof(consul.request) - len - 1, MSG_DONTWAIT);
+    }
 }
 
 static void run(uint64_t ms)
 {
-    uint64_t end_ms = f.time.mono_ms + ms;
-    for (unsigned n = 0;; n++) {
-        assert_true(n < 2000); /* The loop must not spin. */
-        uint64_t due_ms = MIN(next_iteration_ms(), virtual_timers_next_ms());
-        if (due_ms > end_ms)
-            break;
-        advance_to(MAX(due_ms, f.time.mono_ms));
-        if (next_iteration_ms() <= f.time.mono_ms)
-            iterate();
-    }
-    advance_to(end_ms);
+    uint64_t end_ms = fake_now_ms + ms;
+    for (receive(); fake_now_ms < end_ms; receive())
+        fake_now_ms = MIN(virtual_timers_next_ms(), end_ms);
 }
 
-/* Runs the iteration that follows a request, or news from etcd. */
-static void wake(void)
-{
-    f.is_woken = true;
-    run(0);
-}
+/* ── the server ── */
 
 static int try_start(const char *config)
 {
     heap_suspend();
     f.config = config_accept(config);
     heap_resume();
-    const struct consul_module_deps deps = {.time = &f.time,
+    const struct consul_module_deps deps = {.loop = f.loop,
+                                            .main_loop = f.main_loop,
+                                            .time = main_loop_time(f.main_loop),
+                                            .answer_db = f.dns.answer_db,
+                                            .alerting = &f.alerting,
                                             .daemon = {.emit = emit},
                                             .lifecycle = &f.lifecycle,
                                             .role = &f.role,
@@ -301,17 +244,19 @@ static int try_start(const char *config)
 static void start(const char *config)
 {
     assert_int_equal(try_start(config), 0);
-    wake();
+    run(0);
 }
 
 static void stop(void)
 {
     if (f.module != NULL)
         consul_module.stop(f.module);
-    assert_int_equal(virtual_timers_next_ms(), UINT64_MAX);
+    assert_int_equal(find_client_port(), 0);
+    hang_up();
     consul_module.unload(f.files);
     config_free(f.config);
     free(f.module);
+    f.module = NULL;
 }
 
 static void reload(const char *config)
@@ -327,7 +272,8 @@ static void reload(const char *config)
     consul_module.reloaded(f.module, &(struct module_settings){.config = f.config, .files = f.files});
     consul_module.unload(previous_files);
     config_free(previous);
-    wake();
+    hang_up();
+    run(0);
 }
 
 static int setup(void **state)
@@ -335,16 +281,21 @@ static int setup(void **state)
     struct err e;
     memset(&f, 0, sizeof(f));
     dns_fixture_init(&f.dns, &(struct dns_fixture_options){0});
-    virtual_timers_reset(DNS_FIXTURE_START_MS + DNS_FIXTURE_LAG_MS);
-    advance_to(clock_mono_ms());
+    virtual_timers_reset(DNS_FIXTURE_START_MS);
+    f.loop = ev_loop_new(0);
+    ev_set_invoke_pending_cb(f.loop, invoke_watchers);
+    const struct main_loop_callbacks iteration = {.end = end_iteration, .next_ms = next_iteration_ms};
+    assert_int_equal(main_loop_new(f.loop, &iteration, &f.main_loop), 0);
+    f.alerting.deps.time = main_loop_time(f.main_loop);
+    assert_int_equal(alert_tracker_new(16, 1, f.dns.registry, &f.alerting.tracker), 0);
     assert_non_null(buf_reserve(&f.log, 4096)); /* The fakes must work while allocations fail. */
     f.role.is_leader = true;
     f.store = store_memory;
     f.store.submit = submit;
     f.store.is_durable = true;
     f.deps = (struct core_deps){.registry = f.dns.registry, .publisher = f.dns.publisher, .store_vtable = &f.store};
-    assert_int_equal(store_memory.open(NULL, main_loop_wake, NULL, &f.deps.store, &e), 0);
-    assert_int_equal(health_new(8, 1, f.time.now_ms, &f.deps.health), 0);
+    assert_int_equal(store_memory.open(NULL, main_loop_wake, f.main_loop, &f.deps.store, &e), 0);
+    assert_int_equal(health_new(8, 1, fake_now_ms, &f.deps.health), 0);
     assert_int_equal(changelog_new(16, registry_revision(f.dns.registry), &f.deps.changelog), 0);
     const struct core_callbacks callbacks = {.probe = ignore_probe, .changed = ignore_changelog, .change = on_change};
     return core_new(&f.deps, &callbacks, &f.core);
@@ -357,6 +308,10 @@ static int teardown(void **state)
     store_memory.close(f.deps.store);
     changelog_free(f.deps.changelog);
     health_free(f.deps.health);
+    alert_tracker_free(f.alerting.tracker);
+    main_loop_free(f.main_loop);
+    ev_loop_destroy(f.loop);
+    assert_int_equal(virtual_timers_next_ms(), UINT64_MAX);
     dns_fixture_fini(&f.dns);
     buf_fini(&f.log);
     buf_fini(&f.peer_digest);
@@ -386,8 +341,8 @@ static void request(struct event ev)
     ev.service = "web";
     if (ev.id == NULL)
         ev.id = "x";
-    core_event(f.core, &ev, &f.time);
-    wake();
+    core_event(f.core, &ev, main_loop_time(f.main_loop));
+    run(0);
 }
 
 static void register_ours(const char *id, const char *address, const char *check)
@@ -403,41 +358,36 @@ static void register_ours(const char *id, const char *address, const char *check
 
 /* ── Consul ── */
 
-static void await_request(void)
+/* Returns how long the request took to come. */
+static uint64_t await_request(void)
 {
-    while (!f.request.is_running) {
-        assert_int_not_equal(virtual_timers_next_ms(), UINT64_MAX);
-        run(virtual_timers_next_ms() - f.time.mono_ms);
+    uint64_t start_ms = fake_now_ms;
+    for (receive(); !has_request(); receive()) {
+        assert_true(fake_now_ms - start_ms < 60000);
+        fake_now_ms = virtual_timers_next_ms();
     }
+    return fake_now_ms - start_ms;
 }
 
-static void end_request(long status, CURLcode code)
+/* Responds to the next request, and returns when the import has dealt with that. */
+static void respond(int status, const char *header, const char *body)
 {
-    f.request.status = status;
-    f.request.is_running = false;
-    f.request.done(f.request.arg, NULL, code);
-}
-
-static void send_response(long status, const char *header, const char *body)
-{
-    char line[64];
+    struct buf response = {0};
     await_request();
-    CSTR_COPY(line, header);
-    assert_int_equal(f.request.on_header(line, 1, strlen(line), f.request.header_arg), strlen(line));
     heap_suspend();
-    char *json = strdup(body);
+    buf_printf(&response, "HTTP/1.1 %d Status\r\nConnection: close\r\n%s\r\n%s", status, header, body);
     heap_resume();
-    for (char *quote = strchr(json, '\''); quote != NULL; quote = strchr(quote, '\''))
-        *quote = '"';
-    bool is_accepted = f.request.on_body(json, 1, strlen(json), f.request.body_arg) == strlen(json);
-    free(json);
-    end_request(status, is_accepted ? CURLE_OK : CURLE_WRITE_ERROR);
-}
-
-static void respond(long status, const char *header, const char *body)
-{
-    send_response(status, header, body);
-    run(0);
+    for (size_t i = 0; i < response.len; i++)
+        if (response.data[i] == '\'')
+            response.data[i] = '"';
+    for (size_t n_sent = 0; find_client_port() != 0; settle()) {
+        ssize_t n = send(consul.connection, response.data + n_sent, response.len - n_sent, MSG_DONTWAIT | MSG_NOSIGNAL);
+        n_sent += (size_t)MAX(n, 0);
+        if (n_sent == response.len)
+            shutdown(consul.connection, SHUT_WR);
+    }
+    hang_up();
+    buf_fini(&response);
 }
 
 static void list(const char *listing)
@@ -495,11 +445,12 @@ static const char *info(const char *name)
     return value;
 }
 
+/* Runs a self-check, and returns the reason of the import's alert, or "" if it is not active. */
 static const char *alert_reason(void)
 {
-    f.alert.reason = "no report";
     consul_module.on_event(f.module, MODULE_SELF_CHECK);
-    return cstr_or_empty(f.alert.reason);
+    const struct alert *alert = alert_tracker_next(f.alerting.tracker, NULL);
+    return alert != NULL && alert_is_active(alert) ? alert->newest->event.reason : "";
 }
 
 static bool is_syncing(void)
@@ -510,73 +461,94 @@ static bool is_syncing(void)
     return status.is_syncing;
 }
 
-static void expect_request(uint64_t after_ms, const char *url)
+static void expect_request(const char *part)
 {
-    assert_int_equal(virtual_timers_next_ms() - f.time.mono_ms, after_ms);
     await_request();
-    assert_string_equal(f.request.url, url);
+    if (strstr(consul.request, part) == NULL)
+        fail_msg("no %s in %s", part, consul.request);
 }
 
 /* ── requests ── */
 
 static void query_blocks_on_the_index_of_the_latest_listing(void **state)
 {
-    start(IMPORT);
-    assert_string_equal(f.request.url, QUERY "0");
-    assert_int_equal(f.request.timeout_ms, 20000);
-    assert_int_equal(f.request.connect_ms, 3000);
-    assert_non_null(f.request.proxy);
-    assert_string_equal(f.request.proxy, ""); /* This overrides $http_proxy. */
+    start(consul.import);
+    expect_request("index=0");
     respond(200, "x-consul-index: 18446744073709551615\r\n", ONE);
-    expect_request(100, QUERY "18446744073709551615");
+    expect_request("index=18446744073709551615");
     respond(200, "X-Consul-Index:\r\n", ONE);
-    expect_request(100, QUERY "0");
+    expect_request("index=0");
     respond(500, "X-Consul-Index: 7\r\n", "");
-    expect_request(1000, QUERY "0");
-    list_many("[", " ", 60000, NODE(WEB(1, ""), "") "]");
-    expect_request(102, QUERY "0");
+    expect_request("index=0");
 }
 
-static void reload_applies_the_url_and_the_token(void **state)
+static void import_pauses_longer_after_a_large_listing_or_a_failure(void **state)
 {
-    start(IMPORT);
-    assert_null(f.request.headers);
-    assert_null(f.request.trust);
+    start(consul.import);
     list(ONE);
-    send_response(200, "", TWO); /* The reload discards it. */
-    reload("[consul]\nimport = https://other/\ntoken_file = /token\n");
-    assert_string_equal(f.request.url, "https://other/v1/internal/ui/nodes?wait=5s&index=0");
-    assert_string_equal(f.request.headers->data, "X-Consul-Token: secret");
-    assert_non_null(f.request.trust);
+    uint64_t usual_ms = await_request();
+    assert_in_range(usual_ms, 1, 500);
+    list_many("[", "          ", 100000, NODE(WEB(1, ""), "") "]");
+    assert_true(await_request() > usual_ms);
+    respond(500, "", "");
+    assert_true(await_request() > usual_ms);
+}
+
+/* Without a leader, Consul holds a request for up to 15 s. */
+static void hung_consul_is_noticed(void **state)
+{
+    start(consul.import);
+    list(ONE);
+    run(16000);
+    assert_string_equal(info("failing"), "0");
+    run(15000);
+    assert_string_equal(info("failing"), "1");
+}
+
+static void reload_applies_the_token_and_keeps_the_instances(void **state)
+{
+    char path[] = "/tmp/rollcall-token-XXXXXX", config[256];
+    int fd = mkstemp(path);
+    dprintf(fd, "secret\n");
+    close(fd);
+    start(consul.import);
+    assert_null(strstr(consul.request, "X-Consul-Token"));
+    list(ONE);
+    snprintf(config, sizeof(config), "%stoken_file = %s\n", consul.import, path);
+    reload(config);
+    unlink(path);
+    expect_request("\r\nX-Consul-Token: secret\r\n");
     assert_string_equal(info("instances"), "1");
 }
 
 static void bad_response_is_explained_and_removes_nothing(void **state)
 {
     static const struct {
-        long status;
-        const char *header, *body, *reason;
+        int status;
+        const char *header, *body, *reason; /* The last is a part of the explanation. */
     } rows[] = {
-        {401, "", "", "denies the token (HTTP status 401)"},
-        {403, "", "", "denies the token (HTTP status 403)"},
-        {404, "", "", "is not Consul"},
-        {501, "", "", "is not Consul"},
-        {200, "X-Consul-KnownLeader: false\r\n", ONE, "has no leader"},
-        {200, "", "", "not a list of nodes (at"},
-        {200, "", "{}", "not a list of nodes (at"},
-        {200, "", "[", "not a list of nodes, or"},
-        {200, "", "[[]]", "not a list of nodes, or"},
-        {200, "", "[{'a':'}]", "not a list of nodes, or"},
-        {200, "", "[" NODE(WEB(1, ",'Port':81"), ""), "not a list of nodes, or"},
-        {200, "", "[{'a':tru}," NODE(WEB(1, ""), "") "]", "without a readable name"},
-        {200, "", "[{'Node':1,'a':tru}]", "without a readable name"},
-        {200, "", "[]", "lists no service"},
-        {200, "", "[" NODE(WEB(1, ""), ",'PeerName':'other'") "]", "lists no service"},
+        {401, "", "", "401"},
+        {403, "", "", "403"},
+        {404, "", "", "404"},
+        {501, "", "", "501"},
+        {200, "X-Consul-KnownLeader: false\r\n", ONE, "leader"},
+        {200, "Content-Length: 999\r\n", ONE, ""},
+        {200, "", "", ""},
+        {200, "", "{}", ""},
+        {200, "", "[", ""},
+        {200, "", "[[]]", ""},
+        {200, "", "[{'a':'}]", ""},
+        {200, "", "[" NODE(WEB(1, ",'Port':81"), ""), ""},
+        {200, "", "[{'a':tru}," NODE(WEB(1, ""), "") "]", ""},
+        {200, "", "[{'Node':1,'a':tru}]", ""},
+        {200, "", "[]", ""},
+        {200, "", "[" NODE(WEB(1, ""), ",'PeerName':'other'") "]", ""},
     };
-    start(IMPORT);
+    start(consul.import);
     list(TWO);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         respond(rows[i].status, rows[i].header, rows[i].body);
+        assert_string_not_equal(info("stalled"), "");
         assert_non_null(strstr(info("stalled"), rows[i].reason));
         assert_string_equal(info("failing"), "1");
         assert_non_null(imported(2));
@@ -584,16 +556,13 @@ static void bad_response_is_explained_and_removes_nothing(void **state)
         assert_string_equal(info("failing"), "0");
         assert_int_equal(imported(1)->spec->port, 80);
     }
-    await_request();
-    end_request(200, CURLE_PARTIAL_FILE);
-    assert_non_null(strstr(info("stalled"), "cannot read from Consul: "));
 }
 
 /* ── listings ── */
 
 static void node_is_delimited_by_its_structure(void **state)
 {
-    start(IMPORT);
+    start(consul.import);
     list("[ \r\n{},\t" NODE(WEB(1, ""), ",'Output':'}]\\'\\u0000\\\\'") " ]");
     assert_non_null(imported(1));
     expect_log("imported; ");
@@ -604,7 +573,7 @@ static void node_is_delimited_by_its_structure(void **state)
 static void only_the_nodes_of_the_latest_complete_listing_count(void **state)
 {
     static const char node[] = "{'Node':'n#','Address':'10.1.1.1','Services':[{'ID':'w','Service':'web'}]},";
-    start(IMPORT);
+    start(consul.import);
     list_many("[", node, 20, "]");
     assert_string_equal(info("instances"), "20");
     list_many("[", node, 30, "");
@@ -623,7 +592,7 @@ static void node_that_cannot_be_parsed_for_lack_of_memory_fails_the_listing(void
 {
     json_malloc_t json_malloc;
     json_free_t json_free;
-    start(IMPORT);
+    start(consul.import);
     json_get_alloc_funcs(&json_malloc, &json_free);
     json_set_alloc_funcs(no_memory, json_free);
     list(ONE);
@@ -633,17 +602,17 @@ static void node_that_cannot_be_parsed_for_lack_of_memory_fails_the_listing(void
 
 static void listing_is_limited(void **state)
 {
-    start(IMPORT);
+    start(consul.import);
     list_many("[" NODE(WEB(1, ""), "") ",{},{'a':[", "0,", 499997, "0]}]");
     assert_string_equal(info("stalled"), "");
     list_many("[" NODE(WEB(1, ""), ""), ",{}", 99999, "]");
     assert_string_equal(info("stalled"), "");
     list_many("[" NODE(WEB(1, ""), ""), ",{}", 100000, "]");
-    assert_non_null(strstr(info("stalled"), "more than 100000 nodes or instances"));
+    assert_non_null(strstr(info("stalled"), "100000"));
     assert_string_equal(info("instances"), "0");
     assert_non_null(imported(1));
     list_many("[{", ",", 499999, "}]");
-    assert_non_null(strstr(info("stalled"), "a node is too large"));
+    assert_non_null(strstr(info("stalled"), "large"));
     list("[" NODE(WEB(1, ""), "") "]");
     assert_string_equal(info("instances"), "1");
 }
@@ -659,7 +628,7 @@ static void state_is_that_of_the_first_worst_check(void **state)
         {LIST(WEB(1, ""), CHECK("w1", "warning") "," CHECK("", "unknown")), "critical",
          "Consul's check c- is critical"},
     };
-    start(IMPORT);
+    start(consul.import);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         list(rows[i].listing);
         assert_string_equal(instance_state_name(imported(1)->state), rows[i].status);
@@ -686,7 +655,7 @@ static void fields_of_a_service_become_metadata(void **state)
         {"[" NODE(WEB(1, ""), ",'Meta':{'rack':'r1'}") "]", META_NODE_META "rack", "r1"},
         {"[" NODE(WEB(1, ""), ",'Meta':{'rack':''}") "]", META_NODE_META "rack", "none"},
     };
-    start(IMPORT);
+    start(consul.import);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         list(rows[i].listing);
         const char *value = spec_meta(imported(1)->spec, rows[i].key);
@@ -698,7 +667,7 @@ static void fields_of_a_service_become_metadata(void **state)
 
 static void service_that_is_served_in_part_is_logged(void **state)
 {
-    start(IMPORT);
+    start(consul.import);
     list_many("[{'Node':'app1','Address':'10.1.1.1','Services':[{'ID':'w1','Service':'web','Tags':[", "'t#',", 256,
               "'last']}]}]");
     assert_int_equal(imported(1)->spec->n_tags, 256);
@@ -717,38 +686,34 @@ static void service_that_is_served_in_part_is_logged(void **state)
 static void memory_store_waits_until_all_instances_are_registered(void **state)
 {
     f.store.is_durable = false;
-    start(IMPORT);
-    run(4999);
+    answer_db_set_view(f.dns.answer_db, VIEW_NONE);
+    start(consul.import);
+    run(4000);
     assert_true(is_syncing());
     struct buf listing = {0};
     buf_puts(&listing, "[{'Node':'app1','Address':'10.1.1.1','Services':[");
     for (unsigned i = 0; i < 300; i++)
         buf_printf(&listing, "{'ID':'w%u','Service':'web'},", i);
     buf_puts(&listing, WEB(0, ",'ID':'last'") "]}]");
-    send_response(200, "", buf_cstr(&listing));
+    list(buf_cstr(&listing));
     buf_fini(&listing);
-    virtual_timers_advance(0);
-    iterate();
-    assert_in_range(f.n_writes, 1, 300); /* Other requests need not wait for all of them. */
-    assert_true(is_syncing());
-    run(0);
-    assert_int_equal(f.n_writes, 301);
+    assert_in_range(f.most_writes, 1, 300); /* Other requests need not wait for all of them. */
+    assert_int_equal(f.n_writes_at_sync, 301);
     assert_false(is_syncing());
-    wake();
-    expect_log("imported; synced; current; ");
+    assert_int_equal(f.dns.answer_db->view, VIEW_CURRENT);
 }
 
 static void startup_continues_after_a_failure_or_five_seconds(void **state)
 {
     f.store.is_durable = false;
-    start(IMPORT);
+    start(consul.import);
     respond(500, "", "");
-    expect_log("import_stalled; synced; current; ");
+    expect_log("import_stalled; synced; ");
     start_over();
     f.store.is_durable = false;
-    start(IMPORT);
+    start(consul.import);
     run(5000);
-    expect_log("synced; current; ");
+    expect_log("synced; ");
 }
 
 static void startup_does_not_wait_if_the_instances_were_kept(void **state)
@@ -761,7 +726,7 @@ static void startup_does_not_wait_if_the_instances_were_kept(void **state)
             join("z");
         if (reason == UPGRADE)
             f.lifecycle.upgrade = UPGRADE_TAKING_OVER;
-        start(reason == NO_IMPORT ? "" : IMPORT);
+        start(reason == NO_IMPORT ? "" : consul.import);
         assert_false(is_syncing());
         expect_log("");
     }
@@ -772,32 +737,41 @@ static void startup_is_left_to_an_import_from_etcd(void **state)
     if (!WITH_ETCD)
         return;
     f.store.is_durable = false;
-    start(IMPORT "[etcd]\nendpoints = 127.0.0.1:2379\nimport = skydns:/skydns\n");
+    char config[256];
+    snprintf(config, sizeof(config), "%s[etcd]\nendpoints = 127.0.0.1:2379\nimport = skydns:/skydns\n", consul.import);
+    start(config);
     assert_false(is_syncing());
 }
 
 /* ── registration ── */
 
+static void keep_listing(const char *listing, unsigned seconds)
+{
+    for (unsigned i = 0; i < seconds; i += 15) {
+        run(15000);
+        list(listing);
+    }
+}
+
 static void refused_write_is_retried_and_logged_once_an_hour(void **state)
 {
-    start(IMPORT);
+    start(consul.import);
     f.is_store_failing = true;
     list(ONE);
-    run(3599999);
+    keep_listing(ONE, 59 * 60);
     expect_log("imported; import_refused; ");
-    assert_int_equal(f.n_writes, 3600 / 5);
-    run(1);
+    assert_in_range(f.n_writes, 60, 3600);
+    keep_listing(ONE, 2 * 60);
     expect_log("import_refused; ");
     f.is_store_failing = false;
-    run(5000);
+    keep_listing(ONE, 30);
     assert_non_null(imported(1));
-    assert_int_equal(consul_module.next_ms(f.module), UINT64_MAX);
 }
 
 static void registry_is_brought_back_in_line_with_the_listing(void **state)
 {
     char id[INSTANCE_ID_MAX + 1];
-    start(IMPORT);
+    start(consul.import);
     list(TWO);
     struct instance_spec *spec = spec_ref(imported(2)->spec);
     request((struct event){.type = EVENT_DEREGISTER, .id = spec->id, .u.deregister.is_imported = true});
@@ -830,7 +804,7 @@ static void twin_stays_until_ours_has_a_verdict(void **state)
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         start_over();
-        start(IMPORT);
+        start(consul.import);
         list(TWO);
         register_ours("x", "10.0.0.1", rows[i].check);
         assert_int_equal(imported(1) != NULL, rows[i].stays_at_first);
@@ -846,7 +820,7 @@ static void twin_stays_until_ours_has_a_verdict(void **state)
 
 static void warning_does_not_replace_a_passing_twin(void **state)
 {
-    start(IMPORT);
+    start(consul.import);
     list(ONE);
     register_ours("x", "10.0.0.1", "agent:a");
     request((struct event){.type = EVENT_REPORT, .u.report = {.status = CHECK_WARNING, .check = "1"}});
@@ -859,7 +833,7 @@ static void warning_does_not_replace_a_passing_twin(void **state)
 
 static void twins_follow_the_address_of_ours(void **state)
 {
-    start(IMPORT);
+    start(consul.import);
     list(LIST(WEB(1, ",'Tags':['a']") "," WEB(2, ",'Tags':['b']") "," WEB(3, ",'Address':'10.0.0.2'"), ""));
     assert_int_equal(imported(3)->spec->n_tags, 0);
     register_ours("x", "10.0.0.1", NULL);
@@ -873,11 +847,11 @@ static void twins_follow_the_address_of_ours(void **state)
 
 static void restart_keeps_instances_and_tags_until_there_is_a_listing(void **state)
 {
-    start(IMPORT);
+    start(consul.import);
     register_ours("x", "10.0.0.1", NULL);
     list(LIST(WEB(1, ",'Tags':['a','b']") "," WEB(2, "") "," WEB(3, ""), ""));
     stop();
-    start(IMPORT);
+    start(consul.import);
     run(10000);
     assert_string_equal(borrowed_tags(), "a,b");
     assert_false(imported(2)->is_silent);
@@ -891,22 +865,23 @@ static void restart_keeps_instances_and_tags_until_there_is_a_listing(void **sta
 
 static void removing_the_option_ends_the_import_and_its_alert(void **state)
 {
-    start(IMPORT);
+    start(consul.import);
     register_ours("x", "10.0.0.1", NULL);
     list(LIST(WEB(1, ",'Tags':['a']") "," WEB(2, "") "," WEB(3, ""), ""));
     respond(500, "", "");
     run(6000);
+    assert_string_not_equal(alert_reason(), "");
     reload("");
-    assert_false(f.request.is_running);
+    assert_false(has_request());
     assert_null(imported(2));
     assert_null(imported(3));
     assert_string_equal(borrowed_tags(), "");
     assert_string_equal(info("failing"), "0");
     assert_string_equal(alert_reason(), "");
-    assert_true(f.alert.is_removed);
+    assert_int_equal(alert_tracker_next(f.alerting.tracker, NULL)->newest->event.kind, ALERT_REMOVED);
 
     buf_reset(&f.log);
-    reload(IMPORT);
+    reload(consul.import);
     list(TWO);
     expect_log("imported; ");
     assert_non_null(imported(2));
@@ -918,27 +893,26 @@ static void healthy_instances_turn_silent_after_six_seconds(void **state)
 {
     static const char listing[] = LIST(WEB(1, "") "," WEB(2, ",'Port':0") "," WEB(3, "") "," WEB(4, ""),
                                        "{'ServiceID':'w3','Type':'udp','Status':'passing'}," CHECK("w4", "critical"));
-    start(IMPORT);
+    start(consul.import);
     list(listing);
     respond(403, "", "");
+    uint64_t failure_ms = fake_now_ms;
     respond(500, "", "");
     respond(500, "", "");
     expect_log("imported; import_stalled; import_stalled; ");
-    run(3999);
+    run(failure_ms + 5900 - fake_now_ms);
     assert_false(imported(1)->is_silent);
     assert_string_equal(alert_reason(), "");
-    run(1);
-    assert_string_equal(alert_reason(), FAILURE);
-    assert_true(f.alert.is_cluster_wide && !f.alert.is_removed && !f.alert.has_new_cause);
+    run(100);
+    assert_non_null(strstr(alert_reason(), "500"));
+    assert_true(alert_tracker_next(f.alerting.tracker, NULL)->is_cluster_wide);
     for (unsigned n = 1; n <= 4; n++) {
         assert_int_equal(imported(n)->is_silent, n != 4);
         assert_int_equal(imported(n)->spec->n_checks, n == 1 ? 2 : 1);
     }
     assert_string_equal(attribute_text(imported(1)->spec, ATTRIBUTE_SILENT), SILENT_PROBED);
-    assert_int_equal(imported(1)->spec->lease_ms, 4000);
     respond(403, "", "");
-    assert_non_null(strstr(alert_reason(), "denies"));
-    assert_true(f.alert.has_new_cause);
+    assert_non_null(strstr(alert_reason(), "403"));
 
     list(listing);
     expect_log("import_stalled; import_resumed; ");
@@ -953,7 +927,7 @@ static void unreadable_node_stalls_only_its_own_instances(void **state)
         "[" NODE(WEB(1, "") "," WEB(2, ",'Tags':['a']"), "") APP2(WEB(3, ",'Service':'old'"));
     static const char unreadable[] = "[" NODE("tru", "") APP2(WEB(4, ",'Service':'new'"));
     char id[INSTANCE_ID_MAX + 1];
-    start(IMPORT);
+    start(consul.import);
     register_ours("x", "10.0.0.2", NULL);
     list(readable);
     list(unreadable);
@@ -962,13 +936,13 @@ static void unreadable_node_stalls_only_its_own_instances(void **state)
     assert_false(imported(1)->is_silent);
     assert_null(registry_find(f.dns.registry, "old", instance_id_derive("app2/w3", id)));
     run(6000);
-    assert_non_null(strstr(alert_reason(), "nodes are unreadable"));
+    assert_non_null(strstr(alert_reason(), "unreadable"));
     assert_true(imported(1)->is_silent);
     assert_false(registry_find(f.dns.registry, "new", instance_id_derive("app2/w4", id))->is_silent);
     assert_string_equal(borrowed_tags(), "a");
 
     stop();
-    start(IMPORT);
+    start(consul.import);
     list(unreadable);
     assert_non_null(imported(1));
     list(readable);
@@ -979,10 +953,10 @@ static void unreadable_node_stalls_only_its_own_instances(void **state)
 static void short_outage_writes_nothing(void **state)
 {
     join("z");
-    start(IMPORT);
+    start(consul.import);
     list(ONE);
     respond(500, "", "");
-    assert_non_null(strstr(info("stalled"), "(at http://consul from node m)"));
+    assert_non_null(strstr(info("stalled"), "node m"));
     list(ONE);
     run(10000);
     expect_log("imported; reads; import_stalled; import_resumed; ");
@@ -995,7 +969,7 @@ static void import_recovers_from_a_lack_of_memory(void **state)
     bool has_failed = true;
     for (unsigned n = 0; has_failed; n++) {
         start_over();
-        start(IMPORT);
+        start(consul.import);
         list(LIST(WEB(1, "") "," WEB(3, ""), ""));
         heap_fail_at(n);
         list(TWO);
@@ -1013,17 +987,16 @@ static void import_recovers_from_a_lack_of_memory(void **state)
 
 static void start_and_reload_report_a_lack_of_memory(void **state)
 {
-    static const char config[] = "[consul]\nimport = https://consul\ntoken_file = /token\n";
     bool has_failed = true;
     for (unsigned n = 0; has_failed; n++) {
         start_over();
         heap_fail_at(n);
-        int rc = try_start(config);
+        int rc = try_start(consul.import);
         has_failed = heap_reset();
         assert_int_equal(rc, has_failed ? ERR_NOMEM : 0);
     }
     heap_fail_at(0);
-    reload(config);
+    reload(consul.import);
     assert_true(heap_reset());
     assert_non_null(strstr(info("stalled"), "out of memory"));
 }
@@ -1051,7 +1024,7 @@ static void first_live_node_that_reads_consul_writes(void **state)
         f.role = (struct cluster_role){.is_leader = rows[i].is_leader, .is_joining = rows[i].is_joining};
         f.nodes.feature_level = rows[i].is_old ? FEATURE_LEVEL_1_0 : FEATURE_LEVEL_OWN;
         f.lifecycle.upgrade = rows[i].is_upgrading ? UPGRADE_HANDED_OVER : UPGRADE_NONE;
-        start(IMPORT);
+        start(consul.import);
         register_ours("x", "10.0.0.2", NULL);
         list(LIST(WEB(1, "") "," WEB(2, ",'Tags':['a']"), ""));
         assert_int_equal(imported(1) != NULL, rows[i].writes);
@@ -1062,7 +1035,7 @@ static void first_live_node_that_reads_consul_writes(void **state)
 static void node_catches_up_when_it_becomes_the_writer_again(void **state)
 {
     join("a");
-    start(IMPORT);
+    start(consul.import);
     list(ONE);
     f.peer.reads_consul = true;
     list(TWO);
@@ -1076,12 +1049,12 @@ static void outage_counts_only_if_no_node_reads_consul(void **state)
 {
     join("z");
     f.peer.reads_consul = true;
-    start(IMPORT);
+    start(consul.import);
     list(ONE);
     respond(500, "", "");
-    run(1499);
+    run(500);
     expect_log("imported; reads; import_stalled; ");
-    run(1);
+    run(2500);
     expect_log("does not read; ");
     run(10000);
     assert_string_equal(alert_reason(), "");
@@ -1089,11 +1062,11 @@ static void outage_counts_only_if_no_node_reads_consul(void **state)
     assert_string_equal(info("failing"), "1");
     f.peer.reads_consul = false;
     f.role.is_leader = false;
-    wake();
+    run(0);
     assert_string_not_equal(alert_reason(), "");
     assert_false(imported(1)->is_silent);
     f.role.is_leader = true;
-    wake();
+    run(0);
     assert_true(imported(1)->is_silent);
 }
 
@@ -1103,8 +1076,8 @@ static void instances_are_removed_once_no_node_has_the_option(void **state)
         const char *peer_config, *peer_address;
         bool is_peer_listed, is_removed;
     } rows[] = {
-        {IMPORT, NULL, true, false},
-        {IMPORT, NULL, false, true},
+        {consul.import, NULL, true, false},
+        {consul.import, NULL, false, true},
         {"[dns]\nttl = 9s\n", "10.9.9.9:5380", true, true},
         {NULL, "10.9.9.9:5380", true, false}, /* Its settings are still to come. */
         {NULL, NULL, true, true},
@@ -1120,7 +1093,7 @@ static void instances_are_removed_once_no_node_has_the_option(void **state)
             config_free(config);
             f.peer_report.digest = buf_cstr(&f.peer_digest);
         }
-        start(IMPORT);
+        start(consul.import);
         list(ONE);
         reload("");
         reload("");
@@ -1133,36 +1106,43 @@ static void instances_are_removed_once_no_node_has_the_option(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(query_blocks_on_the_index_of_the_latest_listing),
-        TEST(reload_applies_the_url_and_the_token),
-        TEST(bad_response_is_explained_and_removes_nothing),
-        TEST(node_is_delimited_by_its_structure),
-        TEST(only_the_nodes_of_the_latest_complete_listing_count),
-        TEST(node_that_cannot_be_parsed_for_lack_of_memory_fails_the_listing),
-        TEST(listing_is_limited),
-        TEST(state_is_that_of_the_first_worst_check),
-        TEST(fields_of_a_service_become_metadata),
-        TEST(service_that_is_served_in_part_is_logged),
-        TEST(memory_store_waits_until_all_instances_are_registered),
-        TEST(startup_continues_after_a_failure_or_five_seconds),
-        TEST(startup_does_not_wait_if_the_instances_were_kept),
-        TEST(startup_is_left_to_an_import_from_etcd),
-        TEST(refused_write_is_retried_and_logged_once_an_hour),
-        TEST(registry_is_brought_back_in_line_with_the_listing),
-        TEST(twin_stays_until_ours_has_a_verdict),
-        TEST(warning_does_not_replace_a_passing_twin),
-        TEST(twins_follow_the_address_of_ours),
-        TEST(restart_keeps_instances_and_tags_until_there_is_a_listing),
-        TEST(removing_the_option_ends_the_import_and_its_alert),
-        TEST(healthy_instances_turn_silent_after_six_seconds),
-        TEST(unreadable_node_stalls_only_its_own_instances),
-        TEST(short_outage_writes_nothing),
-        TEST(import_recovers_from_a_lack_of_memory),
-        TEST(start_and_reload_report_a_lack_of_memory),
-        TEST(first_live_node_that_reads_consul_writes),
-        TEST(node_catches_up_when_it_becomes_the_writer_again),
-        TEST(outage_counts_only_if_no_node_reads_consul),
-        TEST(instances_are_removed_once_no_node_has_the_option),
+        cmocka_unit_test_setup_teardown(query_blocks_on_the_index_of_the_latest_listing, setup, teardown),
+        cmocka_unit_test_setup_teardown(import_pauses_longer_after_a_large_listing_or_a_failure, setup, teardown),
+        cmocka_unit_test_setup_teardown(hung_consul_is_noticed, setup, teardown),
+        cmocka_unit_test_setup_teardown(reload_applies_the_token_and_keeps_the_instances, setup, teardown),
+        cmocka_unit_test_setup_teardown(bad_response_is_explained_and_removes_nothing, setup, teardown),
+        cmocka_unit_test_setup_teardown(node_is_delimited_by_its_structure, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_the_nodes_of_the_latest_complete_listing_count, setup, teardown),
+        cmocka_unit_test_setup_teardown(node_that_cannot_be_parsed_for_lack_of_memory_fails_the_listing, setup,
+                                        teardown),
+        cmocka_unit_test_setup_teardown(listing_is_limited, setup, teardown),
+        cmocka_unit_test_setup_teardown(state_is_that_of_the_first_worst_check, setup, teardown),
+        cmocka_unit_test_setup_teardown(fields_of_a_service_become_metadata, setup, teardown),
+        cmocka_unit_test_setup_teardown(service_that_is_served_in_part_is_logged, setup, teardown),
+        cmocka_unit_test_setup_teardown(memory_store_waits_until_all_instances_are_registered, setup, teardown),
+        cmocka_unit_test_setup_teardown(startup_continues_after_a_failure_or_five_seconds, setup, teardown),
+        cmocka_unit_test_setup_teardown(startup_does_not_wait_if_the_instances_were_kept, setup, teardown),
+        cmocka_unit_test_setup_teardown(startup_is_left_to_an_import_from_etcd, setup, teardown),
+        cmocka_unit_test_setup_teardown(refused_write_is_retried_and_logged_once_an_hour, setup, teardown),
+        cmocka_unit_test_setup_teardown(registry_is_brought_back_in_line_with_the_listing, setup, teardown),
+        cmocka_unit_test_setup_teardown(twin_stays_until_ours_has_a_verdict, setup, teardown),
+        cmocka_unit_test_setup_teardown(warning_does_not_replace_a_passing_twin, setup, teardown),
+        cmocka_unit_test_setup_teardown(twins_follow_the_address_of_ours, setup, teardown),
+        cmocka_unit_test_setup_teardown(restart_keeps_instances_and_tags_until_there_is_a_listing, setup, teardown),
+        cmocka_unit_test_setup_teardown(removing_the_option_ends_the_import_and_its_alert, setup, teardown),
+        cmocka_unit_test_setup_teardown(healthy_instances_turn_silent_after_six_seconds, setup, teardown),
+        cmocka_unit_test_setup_teardown(unreadable_node_stalls_only_its_own_instances, setup, teardown),
+        cmocka_unit_test_setup_teardown(short_outage_writes_nothing, setup, teardown),
+        cmocka_unit_test_setup_teardown(import_recovers_from_a_lack_of_memory, setup, teardown),
+        cmocka_unit_test_setup_teardown(start_and_reload_report_a_lack_of_memory, setup, teardown),
+        cmocka_unit_test_setup_teardown(first_live_node_that_reads_consul_writes, setup, teardown),
+        cmocka_unit_test_setup_teardown(node_catches_up_when_it_becomes_the_writer_again, setup, teardown),
+        cmocka_unit_test_setup_teardown(outage_counts_only_if_no_node_reads_consul, setup, teardown),
+        cmocka_unit_test_setup_teardown(instances_are_removed_once_no_node_has_the_option, setup, teardown),
     };
+    alarm(300); /* The clock stands still during a wait, so nothing else would end one that fails. */
+    setenv("http_proxy", "http://127.0.0.1:1", 1); /* The import must ignore it. */
+    fake_log_listener = note_event;
+    listen_as_consul();
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

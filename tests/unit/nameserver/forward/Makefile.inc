@@ -40,9 +40,10 @@ tests_unit_nameserver_forward_test_flush_SOURCES = tests/unit/nameserver/forward
 tests_unit_nameserver_forward_test_forward_SOURCES = tests/unit/nameserver/forward/test_forward.c $(heap) $(upstreams)
 tests_unit_nameserver_forward_test_forward_LDFLAGS = $(WRAP_HEAP)
 tests_unit_nameserver_forward_test_loop_SOURCES = tests/unit/nameserver/forward/test_loop.c $(upstreams)
-tests_unit_nameserver_forward_test_module_SOURCES = tests/unit/nameserver/forward/test_module.c $(config_fixture) $(upstreams)
+tests_unit_nameserver_forward_test_module_SOURCES = tests/unit/nameserver/forward/test_module.c $(fake_log) \
+	$(config_fixture) $(upstreams)
 tests_unit_nameserver_forward_test_module_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
-tests_unit_nameserver_forward_test_module_LDFLAGS = -Wl,--wrap=log_event,--wrap=resolver_configure \
+tests_unit_nameserver_forward_test_module_LDFLAGS = $(WRAP_LOG) -Wl,--wrap=resolver_configure \
 	-Wl,--wrap=name_servers_read,--wrap=name_servers_read_records \
 	-Wl,--wrap=defaults_file_read,--wrap=defaults_file_write
 tests_unit_nameserver_forward_test_options_SOURCES = tests/unit/nameserver/forward/test_options.c $(config_fixture)

@@ -8,13 +8,13 @@
 
 #include <cmocka.h>
 
-#include "base/log.h"
 #include "nameserver/forward/io/defaults_file.h"
 #include "nameserver/forward/io/module.h"
 #include "nameserver/forward/options.h"
 #include "nameserver/forward/state.h"
-#include "tests/unit/platform/config/config_fixture.h"
+#include "tests/lib/fakes/log.h"
 #include "tests/unit/nameserver/forward/upstreams.h"
+#include "tests/unit/platform/config/config_fixture.h"
 
 #define FILES   3
 #define WORKERS 2
@@ -25,8 +25,6 @@ static struct fixture {
     struct sockets sockets;
     struct host_cache *hosts;
     struct config *config;
-    struct buf log; /* The names of the events, each with its reason or domain if `logs_reasons` is set. */
-    bool logs_reasons;
     struct forward_table resolver;
     unsigned n_changes; /* Emitted MODULE_UPSTREAMS_CHANGED events. */
     struct fake_file {
@@ -42,23 +40,11 @@ static struct fixture {
 
 /* ── replacements ── */
 
-void __wrap_log_event(enum log_level level, const char *event, ...);
 void __wrap_resolver_configure(struct resolver *r, const struct forward_table *table, const struct config *c);
 int __wrap_name_servers_read(const char *path, struct server_list *out);
 void __wrap_name_servers_read_records(const struct name_servers_host *host, struct name_servers_records *out);
 int __wrap_defaults_file_read(const char *path, struct defaults_memory *out);
 int __wrap_defaults_file_write(const char *path, const struct defaults_memory *memory);
-
-void __wrap_log_event(enum log_level level, const char *event, ...)
-{
-    va_list args;
-    va_start(args, event);
-    buf_puts(&t.log, event);
-    if (t.logs_reasons && va_arg(args, const char *) != NULL)
-        buf_printf(&t.log, " (%s)", va_arg(args, const char *));
-    buf_putc(&t.log, '\n');
-    va_end(args);
-}
 
 void __wrap_resolver_configure(struct resolver *r, const struct forward_table *table, const struct config *c)
 {
@@ -129,7 +115,7 @@ static int setup(void **state)
     t.hostnet = (struct hostnet){.addresses = t.addresses, .n_addresses = 1};
     t.sockets.dns[t.sockets.n_dns++] = (struct config_listen){.address = {192, 0, 2, 9}, .port = 53};
     t.loop = ev_loop_new(0);
-    buf_init(&t.log, 0);
+    fake_log_reset();
     return host_cache_new(1, 0, &t.hosts);
 }
 
@@ -153,7 +139,6 @@ static int teardown(void **state)
     stop();
     host_cache_free(t.hosts);
     ev_loop_destroy(t.loop);
-    buf_fini(&t.log);
     return 0;
 }
 
@@ -228,7 +213,6 @@ static const char *text_of(const struct forward_table *table)
 
 #define expect_routes(text)   assert_string_equal(text_of(&t.module.options.table), text)
 #define expect_resolver(text) assert_string_equal(text_of(&t.resolver), text)
-#define expect_log(text)      (assert_string_equal(buf_cstr(&t.log), text), buf_reset(&t.log))
 
 /* ── routes ── */
 
@@ -246,7 +230,7 @@ static void options_reach_the_workers(void **state)
     assert_int_equal(forward_acl_check(&t.module.acl, &peer), OUT_OF_ZONE_PROHIBITED);
     configure("upstreams = no");
     assert_int_equal(forward_acl_check(&t.module.acl, &peer), OUT_OF_ZONE_REFUSED);
-    expect_log("");
+    assert_logged("");
 }
 
 static void sections_share_their_upstreams(void **state)
@@ -257,7 +241,7 @@ static void sections_share_their_upstreams(void **state)
     expect_routes(". 1 ::2:54; corp. 1 3; dc2.service.local.=service.local. cluster#2 1:54; x.");
     assert_int_equal(t.module.options.table.n_servers, 4);
     assert_memory_equal(&t.resolver, &t.module.options.table, sizeof(t.resolver));
-    expect_log("");
+    assert_logged("");
     assert_int_equal(t.n_writes, 0);
 }
 
@@ -288,10 +272,10 @@ static void this_server_is_never_an_upstream(void **state)
     t.sockets.dns[t.sockets.n_dns++] = (struct config_listen){.address = {192, 0, 2, 8}, .port = 53};
     configure(all);
     expect_routes(". 9 9:54 ::7 ::0");
-    expect_log("");
+    assert_logged("");
     configure("upstreams = 192.0.2.8");
     expect_routes(".");
-    expect_log("no_upstreams\n");
+    assert_logged("no_upstreams; ");
 }
 
 static void excess_upstreams_and_sections_are_logged(void **state)
@@ -301,7 +285,7 @@ static void excess_upstreams_and_sections_are_logged(void **state)
         sprintf(text + strlen(text), "[forward d%d]\nupstreams = 10.0.0.%d%s\n", i, i <= 32 ? i : 1,
                 i == 33 ? ", 10.0.0.33" : "");
     configure(text);
-    expect_log("forward_limit_exceeded\nforward_limit_exceeded\n");
+    assert_logged("forward_limit_exceeded; forward_limit_exceeded; ");
     assert_true(t.module.options.table.n_servers == 32 && t.module.options.table.n_routes == 64);
     assert_memory_equal(&t.resolver, &t.module.options.table, sizeof(t.resolver));
 }
@@ -318,14 +302,14 @@ static void changes_of_files_are_followed(void **state)
     fire(&t.module.poll);
     expect_routes(". ordered 1 2; corp. 4");
     assert_int_equal(t.n_changes, 1);
-    expect_log("forward_file_changed\n");
+    assert_logged("forward_file_changed; ");
     strcpy(file("/other"), "-");
     fire(&t.module.poll);
-    expect_log("forward_file_changed\nforward_file_unreadable\nno_upstreams\n");
+    assert_logged("forward_file_changed; forward_file_unreadable; no_upstreams; ");
     configure("");
     strcpy(file("/other"), "5");
     fire(&t.module.poll);
-    expect_log("");
+    assert_logged("");
 }
 
 static void write_resolv_conf(const char *servers)
@@ -337,21 +321,21 @@ static void write_resolv_conf(const char *servers)
 static void upstreams_return_after_a_vpn_and_a_restart(void **state)
 {
     configure("");
-    expect_log("");
+    assert_logged("");
     write_resolv_conf("9");
     expect_routes(". ordered 1 2");
-    expect_log("upstreams_kept\n");
+    assert_logged("upstreams_kept; ");
     assert_int_equal(t.n_changes, 0);
     write_resolv_conf("59");
     expect_routes(". ordered 5 or 1 or 2");
-    expect_log("upstreams_changed\n");
+    assert_logged("upstreams_changed; ");
     assert_true(t.n_changes == 1 && t.n_writes == 2);
     stop();
     strcpy(file("/etc/resolv.conf"), "9");
     configure("");
     expect_routes(". ordered 1 2");
     expect_resolver(". ordered 1 2");
-    expect_log("upstreams_kept\n");
+    assert_logged("upstreams_kept; ");
 }
 
 static void file_without_servers_counts_only_at_the_second_poll(void **state)
@@ -360,7 +344,7 @@ static void file_without_servers_counts_only_at_the_second_poll(void **state)
     write_resolv_conf("9");
     for (int i = 0; i < 2; i++) {
         write_resolv_conf("5");
-        buf_reset(&t.log);
+        fake_log_reset();
         write_resolv_conf(i == 0 ? "" : "-");
         write_resolv_conf(i == 0 ? "" : "-");
         fire(&t.module.poll);
@@ -368,7 +352,7 @@ static void file_without_servers_counts_only_at_the_second_poll(void **state)
         fire(&t.module.poll);
         expect_routes(". ordered 1 2");
         fire(&t.module.poll);
-        expect_log(i == 0 ? "upstreams_kept\n" : "forward_file_unreadable\nupstreams_kept\n");
+        assert_logged(i == 0 ? "upstreams_kept; " : "forward_file_unreadable; upstreams_kept; ");
     }
 }
 
@@ -376,7 +360,7 @@ static void records_are_followed_only_for_the_system_file(void **state)
 {
     strcpy(file("/etc/resolv.conf"), "9");
     configure("");
-    expect_log("no_upstreams\n");
+    assert_logged("no_upstreams; ");
     strcpy(file("/record"), "4");
     fire(&t.module.poll);
     expect_routes(". ordered 4");
@@ -426,7 +410,7 @@ static void memory_works_without_its_file(void **state)
     t.write_error = ERR_IO;
     configure("");
     configure("");
-    expect_log("upstreams_not_saved\n");
+    assert_logged("upstreams_not_saved; ");
     write_resolv_conf("9");
     expect_routes(". ordered 1 2");
 }
@@ -434,9 +418,9 @@ static void memory_works_without_its_file(void **state)
 static void unreadable_file_is_not_overwritten(void **state)
 {
     t.read_error = ERR_IO;
-    t.logs_reasons = true;
     configure("");
-    expect_log("upstreams_not_saved (/state/upstreams)\n");
+    assert_logged("upstreams_not_saved; ");
+    assert_true(fake_log_has("/state/upstreams"));
     assert_int_equal(t.n_writes, 0);
 }
 
@@ -446,7 +430,7 @@ static void file_of_an_unknown_version_is_not_overwritten(void **state)
     configure("");
     write_resolv_conf("9");
     expect_routes(". ordered 1 2");
-    expect_log("upstreams_not_saved\nupstreams_kept\n");
+    assert_logged("upstreams_not_saved; upstreams_kept; ");
     assert_int_equal(t.n_writes, 0);
 }
 
@@ -494,13 +478,13 @@ static void named_upstream_is_not_used_to_resolve_names(void **state)
     assert_int_equal(t.n_changes, 2);
     strcpy(file("/etc/resolv.conf"), "4");
     fire(&t.module.poll);
-    expect_log("");
+    assert_logged("");
 }
 
 static void resolver_falls_back_to_the_system_file(void **state)
 {
     configure("upstreams = one.example");
-    expect_log("");
+    assert_logged("");
     resolve_host("one.example", 6);
     expect_resolver(". 1 2");
     strcpy(file("/etc/resolv.conf"), "4");
@@ -620,32 +604,33 @@ static void monitor(int polls)
 
 static void failure_of_all_upstreams_is_logged_once_after_three_polls(void **state)
 {
-    t.logs_reasons = true;
     observe(0, 0, (struct forward_health){.timeouts = 1});
     observe(1, 1, (struct forward_health){.rtt_us = 1, .is_loop = true});
     observe(0, 2, (struct forward_health){.rtt_us = 1, .errors = 3, .rcode = DNS_REFUSED});
     observe(1, 2, (struct forward_health){.rtt_us = 1, .errors = 2, .rcode = DNS_REFUSED});
     observe(0, 3, (struct forward_health){.rtt_us = 1}); /* This one is not a default upstream. */
     monitor(5);
-    expect_log("forwarding_loop (192.0.2.2:53)\n");
+    assert_logged("forwarding_loop; ");
+    assert_true(fake_log_has("192.0.2.2:53"));
     observe(1, 0, (struct forward_health){.rtt_us = 1, .timeouts = 1});
     monitor(2);
     observe(1, 2, (struct forward_health){.rtt_us = 1, .errors = 1, .rcode = DNS_REFUSED});
     monitor(1);
     observe(1, 2, (struct forward_health){.rtt_us = 1, .errors = 2, .rcode = DNS_REFUSED});
     monitor(2);
-    expect_log("");
+    assert_logged("");
     monitor(1);
-    expect_log("upstreams_failing (192.0.2.1:53 unresponsive, 192.0.2.2:53 forwarding_loop, 192.0.2.3:53 refusing)\n");
+    assert_logged("upstreams_failing; ");
+    assert_true(fake_log_has("192.0.2.1:53 unresponsive, 192.0.2.2:53 forwarding_loop, 192.0.2.3:53 refusing"));
     expect_metric(true, "rollcall_upstreams_failing 1\n");
     monitor(5);
     observe(0, 0, (struct forward_health){0}); /* Neither failing nor known to work. */
     monitor(5);
-    expect_log("");
+    assert_logged("");
     observe(1, 0, (struct forward_health){.timeouts = 9});
     observe(0, 0, (struct forward_health){.rtt_us = 1});
     monitor(5);
-    expect_log("upstreams_recovered\n");
+    assert_logged("upstreams_recovered; ");
     expect_metric(true, "rollcall_upstreams_failing 0\n");
 }
 
@@ -655,13 +640,13 @@ static void fallback_is_reported_as_an_upstream_only_during_a_loop(void **state)
     write_resolv_conf("9");
     expect_metric(false, "upstream_source:/state/upstreams\r\nupstream_fallback:\r\n");
     write_resolv_conf("5");
-    buf_reset(&t.log);
+    fake_log_reset();
     expect_metric(false, "upstream_source:/etc/resolv.conf\r\nupstream_fallback:192.0.2.1:53,192.0.2.2:53\r\n");
     expect_metric(true, "{upstream=\"192.0.2.5:53\"} 0\n#");
     for (int i = 0; i < 2; i++) {
         observe(0, 0, (struct forward_health){.is_loop = true});
         monitor(5);
-        expect_log("forwarding_loop\n"); /* The upstreams are not failing. */
+        assert_logged("forwarding_loop; "); /* The upstreams are not failing. */
         expect_metric(false, "upstream_2:address=192.0.2.2:53");
         observe(0, 0, (struct forward_health){0});
         monitor(1);
@@ -683,7 +668,7 @@ static void nothing_fails_without_default_upstreams(void **state)
 {
     configure("upstreams = no");
     monitor(5);
-    expect_log("");
+    assert_logged("");
 }
 
 #define LIVE_SECTION "[forward sd]\nlive = yes\nupstreams = 192.0.2.2, 192.0.2.5, /other, dns.example\n"

@@ -15,9 +15,10 @@ tests_unit_platform_net_test_grpc_SOURCES = tests/unit/platform/net/test_grpc.c 
 tests_unit_platform_net_test_grpc_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_platform_net_test_grpc_LDFLAGS = $(WRAP_HEAP)
 tests_unit_platform_net_test_name_servers_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_platform_net_test_hostnet_SOURCES = tests/unit/platform/net/test_hostnet.c $(fake_log)
 tests_unit_platform_net_test_hostnet_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
-tests_unit_platform_net_test_hostnet_LDFLAGS = -Wl,--wrap=log_event
-tests_unit_platform_net_test_curl_loop_SOURCES = tests/unit/platform/net/test_curl_loop.c $(heap) \
+tests_unit_platform_net_test_hostnet_LDFLAGS = $(WRAP_LOG)
+tests_unit_platform_net_test_curl_loop_SOURCES = tests/unit/platform/net/test_curl_loop.c $(http_target) \
 	$(virtual_timers)
 tests_unit_platform_net_test_curl_loop_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
-tests_unit_platform_net_test_curl_loop_LDFLAGS = $(WRAP_HEAP) $(WRAP_TIMERS) -Wl,--wrap=curl_easy_setopt
+tests_unit_platform_net_test_curl_loop_LDFLAGS = $(AM_LDFLAGS) $(WRAP_TIMERS) -Wl,--wrap=getaddrinfo

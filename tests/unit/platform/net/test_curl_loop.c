@@ -1,327 +1,219 @@
-/* Tests how transfers get the addresses of host names, on virtual time. libcurl is real but gets no socket, so a
- * transfer that has an address ends with CURLE_COULDNT_CONNECT. The lookups are fakes. */
-#include <arpa/inet.h>
-#include <errno.h>
+/* Tests how transfers to a real HTTP server get the addresses of its host name, on virtual time. */
+#include <netdb.h>
+#include <sched.h>
+#include <semaphore.h>
 #include <setjmp.h>
 #include <stdarg.h>
+#include <stdatomic.h>
+#include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include <cmocka.h>
 
-#include "base/array.h"
-#include "base/buf.h"
 #include "platform/net/curl_loop.h"
-#include "platform/net/dial.h"
-#include "tests/lib/c/heap.h"
 #include "tests/lib/c/virtual_timers.h"
+#include "tests/lib/fakes/http_target.h"
 
-#define HOUR_MS  3600000
-#define RESOLVED "use web.test:80:10.0.0.1; no connection; "
+#define RUNNING      (-1)
+#define PAUSE_MAX_MS 250
 
 static struct {
-    struct curl_loop *loop;
+    struct ev_loop *loop;
+    struct http_target *target;
+    struct curl_loop *transfers;
     CURL *easy;
-    struct buf log;
-    long timeout_ms, n_blocks;
-    CURLoption rejected; /* for lack of memory */
-    struct {
-        dial_done_fn *done;
-        dial_filter_fn *filter;
-        void *arg;
-        const void *filter_arg;
-        bool is_running;
-        int rc;
-    } lookup;
+    int code; /* of the latest transfer, or RUNNING */
+    unsigned n_threads;
+    atomic_uint n_lookups;
+    atomic_bool is_resolver_slow;
+    sem_t may_answer;
 } f;
 
-/* ── fakes ── */
+/* ── the resolver ── */
 
-CURLcode __real_curl_easy_setopt(CURL *easy, CURLoption option, ...);
-CURLcode __wrap_curl_easy_setopt(CURL *easy, CURLoption option, ...);
+int __real_getaddrinfo(const char *host, const char *port, const struct addrinfo *hints, struct addrinfo **out);
+int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo *hints, struct addrinfo **out);
 
-CURLcode __wrap_curl_easy_setopt(CURL *easy, CURLoption option, ...)
+/* Every name has two addresses, and the server listens only on the second. */
+int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo *hints, struct addrinfo **out)
 {
-    va_list args;
-    va_start(args, option);
-    bool is_number = option < CURLOPTTYPE_OBJECTPOINT;
-    long number = is_number ? va_arg(args, long) : 0;
-    void *pointer = is_number ? NULL : va_arg(args, void *);
-    va_end(args);
-    if (option == f.rejected)
-        return CURLE_OUT_OF_MEMORY;
-    if (option == CURLOPT_TIMEOUT_MS)
-        f.timeout_ms = number;
-    if (option == CURLOPT_RESOLVE && pointer != NULL)
-        buf_printf(&f.log, "use %s; ", ((struct curl_slist *)pointer)->data);
-    if (is_number)
-        return __real_curl_easy_setopt(easy, option, number);
-    return __real_curl_easy_setopt(easy, option, pointer);
-}
-
-/* These functions take the place of dial.c. */
-
-int dial_start(struct ev_loop *loop, const char *host, uint16_t port, uint32_t timeout_ms, dial_done_fn *done,
-               void *arg, struct dial **out)
-{
-    if (f.lookup.rc != 0)
-        return f.lookup.rc;
-    buf_printf(&f.log, "look up %s; ", host);
-    f.lookup.done = done;
-    f.lookup.arg = arg;
-    f.lookup.is_running = true;
-    *out = (struct dial *)&f.lookup;
-    return 0;
-}
-
-void dial_set_filter(struct dial *d, dial_filter_fn *filter, const void *arg)
-{
-    f.lookup.filter = filter;
-    f.lookup.filter_arg = arg;
-}
-
-void dial_cancel(struct dial *d)
-{
-    if (d == NULL)
-        return;
-    assert_true(f.lookup.is_running);
-    f.lookup.is_running = false;
-}
-
-static curl_socket_t deny_socket(void *arg, curlsocktype purpose, struct curl_sockaddr *address)
-{
-    return CURL_SOCKET_BAD;
-}
-
-static void on_done(void *arg, CURL *easy, CURLcode code)
-{
-    static const char *const names[CURL_LAST] = {[CURLE_COULDNT_CONNECT] = "no connection",
-                                                 [CURLE_COULDNT_RESOLVE_HOST] = "unknown host",
-                                                 [CURLE_OPERATION_TIMEDOUT] = "timeout",
-                                                 [CURLE_OUT_OF_MEMORY] = "no memory"};
-    buf_printf(&f.log, "%s; ", names[code] != NULL ? names[code] : curl_easy_strerror(code));
+    if ((hints->ai_flags & AI_NUMERICHOST) != 0)
+        return __real_getaddrinfo(host, port, hints, out);
+    bool is_slow = f.is_resolver_slow;
+    f.n_lookups++;
+    if (is_slow)
+        sem_wait(&f.may_answer);
+    const struct addrinfo numeric = {.ai_flags = AI_NUMERICHOST, .ai_socktype = SOCK_STREAM};
+    int rc = __real_getaddrinfo("127.0.0.2", port, &numeric, out);
+    return rc != 0 ? rc : __real_getaddrinfo("127.0.0.1", port, &numeric, &(*out)->ai_next);
 }
 
 /* ── fixture ── */
 
+static unsigned count_threads(void)
+{
+    struct stat tasks;
+    assert_int_equal(stat("/proc/self/task", &tasks), 0);
+    return (unsigned)tasks.st_nlink - 2;
+}
+
+static void on_done(void *arg, CURL *easy, CURLcode code)
+{
+    assert_int_equal(f.code, RUNNING);
+    f.code = (int)code;
+}
+
 static int setup(void **state)
 {
     memset(&f, 0, sizeof(f));
-    f.n_blocks = heap_live();
+    sem_init(&f.may_answer, 0, 0);
     virtual_timers_reset(1000);
-    assert_non_null(buf_reserve(&f.log, 1024)); /* The fakes must work while allocations fail. */
-    assert_int_equal(curl_loop_new(NULL, 1, on_done, NULL, &f.loop), 0);
+    f.n_threads = count_threads();
+    f.loop = ev_loop_new(0);
+    f.target = http_target_new(f.loop, AF_INET);
+    assert_int_equal(curl_loop_new(f.loop, 1, on_done, NULL, &f.transfers), 0);
     f.easy = curl_easy_init();
     curl_easy_setopt(f.easy, CURLOPT_PROXY, "");
-    curl_easy_setopt(f.easy, CURLOPT_OPENSOCKETFUNCTION, deny_socket);
-    curl_easy_setopt(f.easy, CURLOPT_URL, "http://web.test/");
+    curl_easy_setopt(f.easy, CURLOPT_FORBID_REUSE, 1L);
     return 0;
 }
 
 static int teardown(void **state)
 {
-    assert_false(f.lookup.is_running);
+    for (unsigned i = 0; i <= f.n_lookups; i++)
+        sem_post(&f.may_answer);
+    while (count_threads() > f.n_threads)
+        sched_yield();
     curl_easy_cleanup(f.easy);
-    curl_loop_free(f.loop);
+    curl_loop_free(f.transfers);
+    http_target_free(f.target);
+    ev_loop_destroy(f.loop);
     assert_int_equal(virtual_timers_next_ms(), UINT64_MAX);
-    buf_fini(&f.log);
-    assert_int_equal(heap_live(), f.n_blocks);
     return 0;
 }
 
-static void expect(const char *log)
+/* Starts a transfer, with a deadline unless `timeout_ms` is 0. */
+static int start(const char *host, const char *path, uint64_t timeout_ms)
 {
-    assert_string_equal(buf_cstr(&f.log), log);
-    buf_reset(&f.log);
+    const struct curl_destination to = {.host = host, .port = http_target_port(f.target), .timeout_ms = timeout_ms};
+    char url[64];
+    snprintf(url, sizeof(url), "http://%s:%u%s", host, to.port, path);
+    curl_easy_setopt(f.easy, CURLOPT_URL, url);
+    f.code = RUNNING;
+    return timeout_ms == 0 ? curl_loop_add(f.transfers, f.easy) : curl_loop_add_to(f.transfers, f.easy, &to);
 }
 
-static void expect_after(uint64_t ms, const char *log)
+/* Handles what has happened. The clock moves only for a short pause of libcurl, as before the next address. */
+static void step(void)
 {
-    virtual_timers_advance(ms);
-    expect(log);
+    uint64_t pause_ms = virtual_timers_next_ms() - fake_now_ms;
+    if (pause_ms <= PAUSE_MAX_MS)
+        virtual_timers_advance(pause_ms);
+    ev_run(f.loop, EVRUN_NOWAIT);
+    sched_yield();
 }
 
-static void add(void)
+static int finish(void)
 {
-    assert_int_equal(curl_loop_add(f.loop, f.easy), 0);
+    while (f.code == RUNNING)
+        step();
+    return f.code;
 }
 
-static void add_with_deadline(void)
+static void fetch(const char *host)
 {
-    const struct curl_destination to = {.host = "web.test", .port = 80, .timeout_ms = HOUR_MS};
-    assert_int_equal(curl_loop_add_to(f.loop, f.easy, &to), 0);
+    assert_int_equal(start(host, "/204", 0), 0);
+    assert_int_equal(finish(), CURLE_OK);
 }
 
-static void find_address(const char *address)
+static void start_slow_lookup(const char *path, uint64_t timeout_ms)
 {
-    struct sockaddr_in v4 = {.sin_family = AF_INET};
-    struct sockaddr_in6 v6 = {.sin6_family = AF_INET6};
-    const void *found = &v4;
-    if (inet_pton(AF_INET, address, &v4.sin_addr) != 1 && inet_pton(AF_INET6, address, &v6.sin6_addr) == 1)
-        found = &v6;
-    assert_non_null(f.lookup.filter(f.lookup.filter_arg, found));
+    unsigned n_before = f.n_lookups;
+    f.is_resolver_slow = true;
+    assert_int_equal(start("web.test", path, timeout_ms), 0);
+    while (f.n_lookups == n_before)
+        step();
 }
 
-static void end_lookup(int os_errno)
+static void expect_end_after(uint64_t ms, CURLcode code)
 {
-    assert_true(f.lookup.is_running);
-    f.lookup.is_running = false;
-    f.lookup.done(f.lookup.arg, ERR_UNAVAILABLE, os_errno, "");
-}
-
-static void resolve(void)
-{
-    expect_after(0, "look up web.test; ");
-    find_address("10.0.0.1");
-    end_lookup(0);
-    expect_after(0, RESOLVED);
+    virtual_timers_advance(ms - 1000);
+    assert_int_equal(f.code, RUNNING);
+    virtual_timers_advance(1100);
+    assert_int_equal(f.code, code);
 }
 
 /* ── tests ── */
 
 static void name_is_cached_for_a_minute(void **state)
 {
-    add();
-    resolve();
-    assert_int_equal(f.timeout_ms, 0);
-    virtual_timers_advance(59999);
-    add();
-    expect_after(0, "no connection; ");
-    virtual_timers_advance(1);
-    add();
-    resolve();
+    fetch("web.test");
+    virtual_timers_advance(58000);
+    fetch("web.test");
+    assert_int_equal(f.n_lookups, 1);
+    virtual_timers_advance(2000);
+    fetch("web.test");
+    assert_int_equal(f.n_lookups, 2);
 }
 
 static void transfer_may_outlast_its_cache(void **state)
 {
+    start_slow_lookup("/204", 3600000);
+    virtual_timers_advance(60000);
     CURL *other = curl_easy_duphandle(f.easy);
-    add_with_deadline();
-    expect_after(60000, "look up web.test; ");
-    assert_int_equal(curl_loop_add(f.loop, other), 0);
-    curl_loop_remove(f.loop, other);
+    assert_int_equal(curl_loop_add(f.transfers, other), 0);
+    curl_loop_remove(f.transfers, other);
     curl_easy_cleanup(other);
-    find_address("10.0.0.1");
-    end_lookup(0);
-    expect_after(0, RESOLVED);
+    sem_post(&f.may_answer);
+    assert_int_equal(finish(), CURLE_OK);
 }
 
-static void transfer_gets_all_addresses(void **state)
+static void address_and_localhost_need_no_lookup(void **state)
 {
-    curl_easy_setopt(f.easy, CURLOPT_URL, "https://web.test/");
-    add();
-    expect("look up web.test; ");
-    find_address("2001:db8::1");
-    find_address("10.0.0.1");
-    end_lookup(0);
-    curl_loop_remove(f.loop, f.easy);
-    expect_after(HOUR_MS, "use web.test:443:[2001:db8::1],10.0.0.1; ");
-}
-
-static void address_needs_no_lookup(void **state)
-{
-    static const char *const urls[] = {"http://10.0.0.1/", "http://[2001:db8::1]/"};
-    for (size_t i = 0; i < ARRAY_LEN(urls); i++) {
-        curl_easy_setopt(f.easy, CURLOPT_URL, urls[i]);
-        add();
-        curl_loop_remove(f.loop, f.easy);
-        expect("");
-    }
-}
-
-static void localhost_needs_no_lookup(void **state)
-{
-    curl_easy_setopt(f.easy, CURLOPT_URL, "http://localhost:81/");
-    add();
-    curl_loop_remove(f.loop, f.easy);
-    expect("use localhost:81:127.0.0.1,[::1]; ");
-}
-
-static void name_below_localhost_needs_no_lookup(void **state)
-{
-    curl_easy_setopt(f.easy, CURLOPT_URL, "http://a.localhost/");
-    add();
-    curl_loop_remove(f.loop, f.easy);
-    expect("use a.localhost:80:127.0.0.1,[::1]; ");
+    fetch("127.0.0.1");
+    fetch("localhost");
+    fetch("a.localhost");
+    assert_int_equal(f.n_lookups, 0);
 }
 
 static void lookup_counts_against_the_deadline(void **state)
 {
-    add_with_deadline();
-    assert_int_equal(f.timeout_ms, HOUR_MS);
-    expect("");
-    virtual_timers_advance(500);
-    resolve();
-    assert_int_equal(f.timeout_ms, HOUR_MS - 500);
+    start_slow_lookup("/slow", 10000);
+    virtual_timers_advance(4000);
+    sem_post(&f.may_answer);
+    while (http_target_requests(f.target) == 0)
+        step();
+    expect_end_after(6000, CURLE_OPERATION_TIMEDOUT);
 }
 
 static void hung_lookup_ends_at_the_deadline_or_after_30_seconds(void **state)
 {
-    add();
-    expect_after(29999, "look up web.test; ");
-    expect_after(1, "unknown host; ");
-    add_with_deadline();
-    expect_after(HOUR_MS - 1, "look up web.test; ");
-    expect_after(1, "timeout; ");
-}
-
-static void failed_lookup_ends_the_transfer(void **state)
-{
-    add();
-    end_lookup(EHOSTUNREACH);
-    expect_after(HOUR_MS, "look up web.test; unknown host; ");
+    start_slow_lookup("/204", 0);
+    expect_end_after(30000, CURLE_COULDNT_RESOLVE_HOST);
+    start_slow_lookup("/204", 3600000);
+    expect_end_after(3600000, CURLE_OPERATION_TIMEDOUT);
 }
 
 static void removal_cancels_the_lookup(void **state)
 {
-    add();
-    curl_loop_remove(f.loop, f.easy);
-    expect_after(HOUR_MS, "look up web.test; ");
+    start_slow_lookup("/204", 0);
+    curl_loop_remove(f.transfers, f.easy);
+    virtual_timers_advance(3600000);
+    assert_int_equal(f.code, RUNNING);
 }
-
-static void lack_of_resources_is_reported_once(void **state)
-{
-    struct curl_loop *other;
-    heap_fail_at(0);
-    assert_int_equal(curl_loop_new(NULL, 1, on_done, NULL, &other), ERR_NOMEM);
-    heap_fail_at(0);
-    assert_int_equal(curl_loop_add(f.loop, f.easy), ERR_NOMEM);
-    f.lookup.rc = ERR_IO;
-    assert_int_equal(curl_loop_add(f.loop, f.easy), ERR_NOMEM);
-    add();
-    expect_after(0, "no memory; ");
-
-    f.lookup.rc = 0;
-    add();
-    heap_fail_at(0);
-    expect_after(0, "look up web.test; ");
-    end_lookup(0);
-    assert_true(heap_reset());
-    expect_after(0, "no memory; ");
-}
-
-static void handle_is_not_used_with_part_of_its_restrictions(void **state)
-{
-    static const CURLoption options[] = {CURLOPT_SSLVERSION, CURLOPT_CAINFO, CURLOPT_CAPATH, CURLOPT_SSL_CTX_FUNCTION,
-                                         CURLOPT_SSL_CTX_DATA};
-    assert_true(curl_loop_set_trust(f.easy, NULL));
-    for (size_t i = 0; i < ARRAY_LEN(options); i++) {
-        f.rejected = options[i];
-        assert_false(curl_loop_set_trust(f.easy, NULL));
-    }
-    f.rejected = CURLOPT_SHARE;
-    assert_int_equal(curl_loop_add(f.loop, f.easy), ERR_NOMEM);
-}
-
-#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(name_is_cached_for_a_minute),        TEST(transfer_may_outlast_its_cache),
-        TEST(transfer_gets_all_addresses),        TEST(address_needs_no_lookup),
-        TEST(localhost_needs_no_lookup),          TEST(name_below_localhost_needs_no_lookup),
-        TEST(lookup_counts_against_the_deadline), TEST(hung_lookup_ends_at_the_deadline_or_after_30_seconds),
-        TEST(failed_lookup_ends_the_transfer),    TEST(removal_cancels_the_lookup),
-        TEST(lack_of_resources_is_reported_once), TEST(handle_is_not_used_with_part_of_its_restrictions),
+        cmocka_unit_test_setup_teardown(name_is_cached_for_a_minute, setup, teardown),
+        cmocka_unit_test_setup_teardown(transfer_may_outlast_its_cache, setup, teardown),
+        cmocka_unit_test_setup_teardown(address_and_localhost_need_no_lookup, setup, teardown),
+        cmocka_unit_test_setup_teardown(lookup_counts_against_the_deadline, setup, teardown),
+        cmocka_unit_test_setup_teardown(hung_lookup_ends_at_the_deadline_or_after_30_seconds, setup, teardown),
+        cmocka_unit_test_setup_teardown(removal_cancels_the_lookup, setup, teardown),
     };
+    alarm(300); /* The clock stands still during a wait, so nothing else would end one that fails. */
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

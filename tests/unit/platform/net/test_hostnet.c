@@ -9,23 +9,14 @@
 
 #include <cmocka.h>
 
-#include "base/log.h"
 #include "platform/net/hostnet/clients.h"
 #include "platform/net/hostnet/default_address.h"
 #include "platform/net/hostnet/kernel.h"
+#include "tests/lib/fakes/log.h"
 
 static struct hostnet h;
 static struct default_address address;
 static struct default_address_options options;
-static unsigned n_warnings;
-
-void __wrap_log_event(enum log_level level, const char *event, ...);
-
-void __wrap_log_event(enum log_level level, const char *event, ...)
-{
-    assert_string_equal(event, "too_many_networks");
-    n_warnings++;
-}
 
 /* ── fixture ── */
 
@@ -374,10 +365,10 @@ static void expect_networks(bool has_local, size_t n_listed, int room, const cha
 {
     const struct config_clients clients = {.has_local = has_local, .networks = {{.prefix_len = 16}}, .n = n_listed};
     struct network_list list = {.room = room};
-    n_warnings = 0;
+    fake_log_reset();
     hostnet_expand_clients(&h, &clients, add_to_list, &list);
     assert_string_equal(list.text, text);
-    assert_int_equal(n_warnings, warnings);
+    assert_logged(warnings > 0 ? "too_many_networks; " : "");
 }
 
 static void keyword_local_covers_loopback_and_the_connected_networks(void **state)
