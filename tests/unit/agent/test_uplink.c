@@ -601,9 +601,10 @@ static void test_silent_containers_do_not_hold_up_a_registration(void **state)
     start();
     SUBMIT(.may_lack_containers = true);
     pass(1000);
-    assert_non_null(strstr(buf_cstr(&f.requests), REGISTER));
+    bool is_registered = strstr(buf_cstr(&f.requests), REGISTER) != NULL;
     net_b->connect_ms = 0;
-    pass(1000);
+    pass(1000); /* The thread cannot stop during a probe. */
+    assert_true(is_registered);
 }
 
 /* ── the connection ── */

@@ -15,6 +15,7 @@
 
 #define REQUESTS     16
 #define ITERATION_MS 25
+#define PENDING_MAX  100
 
 struct plane_fixture {
     struct dns_fixture s;
@@ -365,14 +366,23 @@ static void leases_expire_although_the_store_has_a_backlog(void **state)
     assert_int_equal(count_addresses(&plane), 0);
 }
 
+/* A step of the registry needs memory only if the pending replies leave no room for its effects. */
+static void queue_replies(unsigned n)
+{
+    static unsigned n_replies;
+    uint64_t tag = core_add_reply_handler(plane.core, count_reply, &n_replies);
+    for (uint64_t i = 1; i <= n; i++)
+        feed(&plane, (struct event){.type = EVENT_RENEW, .request = tag | i, .service = "web", .id = "unknown"});
+}
+
 static void closed_session_survives_a_lack_of_memory(void **state)
 {
-    bool was_injected = true;
-    for (unsigned n = 0; was_injected; n++) {
+    for (unsigned n = 0; n < PENDING_MAX; n++) {
         start_over();
-        heap_fail_at(n);
+        queue_replies(n);
+        heap_fail_at(0);
         feed(&plane, (struct event){.type = EVENT_SESSION_CLOSED, .u.closed.session = 7});
-        was_injected = heap_reset();
+        heap_reset();
         run_iterations(&plane, 10000 / ITERATION_MS);
         assert_int_equal(count_addresses(&plane), 0);
     }
@@ -381,15 +391,15 @@ static void closed_session_survives_a_lack_of_memory(void **state)
 /* A request would otherwise be decided on stale state. */
 static void request_waits_for_the_updates_of_a_shared_store_or_fails(void **state)
 {
-    bool was_injected = true;
-    for (unsigned n = 0; was_injected; n++) {
+    for (unsigned n = 0; n < PENDING_MAX; n++) {
         start_over();
         plane.vtable.is_shared = true;
         struct loop_time t = plane_time(&plane);
         submit_registration(2, "b", "10.0.0.2", 0);
-        heap_fail_at(n);
+        queue_replies(n);
+        heap_fail_at(0);
         core_begin(plane.core, &t);
-        was_injected = heap_reset();
+        bool was_injected = heap_reset();
         bool is_current = count_served(&plane) == 2;
         assert_true(is_current || was_injected);
         submit_renewal(3);
