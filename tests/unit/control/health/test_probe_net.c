@@ -428,6 +428,12 @@ static void fd_exhaustion_gives_no_result(void **state)
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &files), 0);
     assert_string_equal(r->output, "too many open files");
     assert_int_equal(r->status, CHECK_NONE);
+
+    fixture_start(&f->probes, exchange());
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &none), 0);
+    fixture_wait(&f->probes, 1);
+    assert_int_equal(setrlimit(RLIMIT_NOFILE, &files), 0);
+    assert_int_equal(f->probes.results[f->probes.n - 1].status, CHECK_NONE);
 }
 
 static void prober_free_cancels_probes(void **state)
