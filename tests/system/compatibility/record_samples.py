@@ -75,6 +75,10 @@ def fill(s, samples):
         for number, name in enumerate(["kept", "stopping"], 1):
             client.execute_command("REGISTER", "shop", f"10.0.5.{number}", 80, "ID", name, "HOLDER", "run-1")
         client.execute_command("DRAIN", "shop", "stopping", "HOLDER", "run-1")
+        client.execute_command("REGISTER", "pay", "10.0.6.1", 80, "ID", "doubtful", "TTL", 0, "CHECK", "ttl 1h",
+                               "HOST_NAME", "app1", "HOST_ADDRESS", "10.0.6.254")
+        client.execute_command("REPORT", "pay", "doubtful", "PASSING")
+        client.execute_command("REPORT", "pay", "doubtful", "CRITICAL", "HTTP 500", "FAILURE", "error", "FAILING", 3)
     rollcall("silence", "--note=planned", "api", "365d")
     rollcall("register", "mail", "10.0.3.1", 25, "--id=failed", "--ttl=0", "--check=ttl 1h")
     rollcall("report", "mail", "failed", "passing")

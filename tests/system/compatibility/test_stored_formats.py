@@ -77,12 +77,22 @@ def assert_has_holders(s, samples):
                                                                        ("stopping", "run-1", "draining")]
 
 
+def assert_has_grades(s, samples):
+    """A critical instance is still served if it was only doubtful. Releases before 1.2.0 have no grades."""
+    if samples.name in ("1.0.0", "1.1.0"):
+        return
+    [instance] = json.loads(rollcall(s, samples, "ls", "pay", "--json").stdout)
+    assert (instance["state"], instance["grade"]) == ("critical", "doubtful")
+    assert s.query_records(s.name("pay")) == ["10.0.6.1"]
+
+
 def test_sqlite_store_and_resolver_cache(server, samples):
     (samples / "state/shared-settings").unlink()  # The settings must come from the store.
     s = start_with_state(server, samples)
     assert_has_everything(s, samples)
     assert_has_alerts(s, samples)
     assert_has_holders(s, samples)
+    assert_has_grades(s, samples)
     assert s.query_records(s.name("db")) == ["203.0.113.7"]
     assert "store_damaged" not in s.log()
 
@@ -135,6 +145,7 @@ def test_etcd(cluster, samples):
     assert_has_everything(node, samples)
     assert_has_alerts(node, samples)
     assert_has_holders(node, samples)
+    assert_has_grades(node, samples)
     assert "planned" in rollcall(node, samples, "silence").stdout
 
 
