@@ -71,20 +71,15 @@ static void send_command(struct transfer *t, const char *command, const char *ad
     send_rest(t);
 }
 
-/* Starts sending the message with dot-stuffing and the final dot (RFC 5321 section 4.5.2). The transcript gets only its
- * size. An error ends the transaction. */
+/* Starts sending the message and the final dot. It needs no dot-stuffing (RFC 5321 section 4.5.2), because notify_mail
+ * begins no line with a dot. The transcript gets only its size. An error ends the transaction. */
 static void send_message(struct transfer *t)
 {
     const struct buf *body = &t->delivery->body;
     struct smtp *s = &t->smtp;
     buf_reset(&s->out);
     s->sent = 0;
-    for (size_t i = 0; i < body->len; i++) {
-        bool starts_line = i == 0 || body->data[i - 1] == '\n';
-        if (starts_line && body->data[i] == '.')
-            buf_putc(&s->out, '.');
-        buf_putc(&s->out, (char)body->data[i]);
-    }
+    buf_append(&s->out, body->data, body->len);
     buf_puts(&s->out, ".\r\n");
     transfer_on_debug(t->easy, CURLINFO_DATA_OUT, (char *)s->out.data, s->out.len, t);
     send_rest(t);
@@ -101,13 +96,24 @@ static void next_recipient(struct transfer *t)
     if (s->next_to < c->n_to) {
         s->step = SMTP_TO;
         send_command(t, "RCPT TO", c->to[s->next_to++]);
-    } else if (s->n_accepted > 0) {
+    } else if (!transfer_are_all_rejected(t)) {
         s->step = SMTP_DATA;
         t->error_reply[0] = '\0'; /* do not report a recipient's rejection as the cause of a later failure */
         send_command(t, "DATA", NULL);
     } else {
         end_transaction(t, CURLE_SEND_ERROR);
     }
+}
+
+/* Lists the latest recipient as rejected, with the first line of the reply, such as "550 5.1.1 no such user". */
+static void note_rejection(struct transfer *t)
+{
+    unsigned recipient = t->smtp.next_to - 1;
+    if (transfer_is_rejected(t, recipient))
+        return;
+    t->rejected |= UINT32_C(1) << recipient;
+    buf_printf(&t->rejections, "%s%s (%s)", t->rejections.len > 0 ? ", " : "",
+               t->delivery->owner->config->to[recipient], t->error_reply);
 }
 
 /* Sends the next command after a reply, or ends the transaction: successfully once the message is accepted, and as
@@ -118,8 +124,6 @@ static void handle_reply(struct transfer *t, char kind)
     if (s->step == SMTP_FROM && kind == REPLY_COMPLETED) {
         next_recipient(t);
     } else if (s->step == SMTP_TO) { /* A rejected recipient does not end the transaction. */
-        if (kind == REPLY_COMPLETED)
-            s->n_accepted++;
         next_recipient(t);
     } else if (s->step == SMTP_DATA && kind == REPLY_INTERMEDIATE) {
         s->step = SMTP_MESSAGE;
@@ -152,6 +156,8 @@ static void process_lines(struct transfer *t)
         bool is_continued = len > strlen("250-") && in->data[strlen("250")] == '-';
         transfer_on_debug(t->easy, CURLINFO_HEADER_IN, (char *)in->data, len, t);
         buf_consume(in, len);
+        if (t->smtp.step == SMTP_TO && kind != REPLY_COMPLETED)
+            note_rejection(t);
         if (!is_continued)
             handle_reply(t, kind);
     }

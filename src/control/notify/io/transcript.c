@@ -12,14 +12,12 @@
 #include <sys/socket.h>
 
 #include "base/minmax.h"
-#include "base/text/ascii.h"
 #include "control/notify/io/transfer.h"
 
 #define TRANSCRIPT_MAX 16384 /* maximum transcript size, in bytes */
 #define RESPONSE_MAX   4096  /* bytes of the body kept; exceeds any secret, as a partial one escapes redaction */
 #define SECRET_MIN     4     /* shorter secrets are not redacted, because they would match unrelated text */
 #define HIDDEN         "(hidden)"
-#define RCPT_PREFIX    "RCPT TO:<"
 
 void transfer_stop_reading(const struct transfer *t)
 {
@@ -70,39 +68,19 @@ static bool line_starts_with(const char *line, size_t len, const char *prefix)
     return len >= strlen(prefix) && strncasecmp(line, prefix, strlen(prefix)) == 0;
 }
 
-/* Marks the recipient of the last RCPT command as rejected, and lists it in t->rejections with the server's reply, such
- * as "550 5.1.1 no such user". Does so once per recipient, so only the first line of a multiline reply is kept. */
-static void record_rejected_recipient(struct transfer *t)
-{
-    const struct config_notify *c = t->delivery->owner->config;
-    const char *address = t->last_command + strlen(RCPT_PREFIX);
-    size_t len = strcspn(address, ">");
-    for (size_t i = 0; i < c->n_to; i++) {
-        bool is_this_recipient = strlen(c->to[i]) == len && memcmp(c->to[i], address, len) == 0;
-        if (!is_this_recipient || transfer_is_rejected(t, i))
-            continue;
-        t->rejected |= UINT32_C(1) << i;
-        buf_printf(&t->rejections, "%s%s (%s)", t->rejections.len > 0 ? ", " : "", c->to[i], t->error_reply);
-    }
-}
-
 /* Examines a line of an SMTP reply. Anything but a challenge ends the authentication. A 4xx or 5xx line becomes
- * t->error_reply and, if it follows RCPT, marks that recipient as rejected. */
+ * t->error_reply. */
 static void inspect_reply(struct transfer *t, const char *line, size_t len)
 {
     if (!line_starts_with(line, len, "334")) /* Only a challenge continues the authentication (RFC 4954). */
         t->is_logging_in = false;
     bool is_error = len >= strlen("550") && (line[0] == '4' || line[0] == '5');
-    if (!is_error)
-        return;
-    copy_line(t->error_reply, line, len);
-    if (ascii_has_prefix(t->last_command, RCPT_PREFIX))
-        record_rejected_recipient(t);
+    if (is_error)
+        copy_line(t->error_reply, line, len);
 }
 
 /* Appends a sent SMTP command to the transcript; lines of the authentication are replaced by a placeholder. After QUIT,
- * shuts the sockets down for reading, so that libcurl does not wait for the reply. Any other command outside the
- * authentication becomes t->last_command. */
+ * shuts the sockets down for reading, so that libcurl does not wait for the reply. */
 static void track_smtp_command(struct transfer *t, const char *line, size_t len)
 {
     if (t->is_logging_in || line_starts_with(line, len, "AUTH ")) {
@@ -114,12 +92,11 @@ static void track_smtp_command(struct transfer *t, const char *line, size_t len)
     if (line_starts_with(line, len, "QUIT"))
         transfer_stop_reading(t);
     else
-        copy_line(t->last_command, line, len);
+        t->is_greeted = true;
 }
 
 /* Appends one line of libcurl's trace to the transcript, marked as information, sent or received. For mail, it also
- * tracks the dialogue: the authentication, the last command, error replies and rejected recipients. A sent QUIT shuts
- * the sockets down for reading. */
+ * tracks the authentication and error replies. A sent QUIT shuts the sockets down for reading. */
 static void handle_line(struct transfer *t, curl_infotype type, const char *line, size_t len)
 {
     bool is_mail = t->delivery->owner->config->type == CONFIG_NOTIFY_MAIL;

@@ -77,7 +77,7 @@ static const char *remedy_of(const struct transfer *t, CURLcode code)
         curl_easy_getinfo(t->easy, CURLINFO_CONNECT_TIME, &connected_s);
         if (connected_s == 0.)
             return firewall;
-        if (is_mail && t->last_command[0] == '\0') /* The server sent no greeting. */
+        if (is_mail && !t->is_greeted)
             return "if the server uses implicit TLS, use smtps://";
         return "";
     default:
@@ -107,14 +107,12 @@ static const char *reason_of(const struct transfer *t, CURLcode code)
  * 5xx rejection of the recipients or the message, unless the server only asks for a login, and otherwise ERR_IO. */
 static void end_failed(struct transfer *t, CURLcode code)
 {
-    const struct config_notify *c = t->delivery->owner->config;
     char host[CONFIG_HOST_MAX + 1];
-    host_of(c, host);
-    bool is_about_mail = ascii_has_prefix(t->last_command, "RCPT") || ascii_has_prefix(t->last_command, "DATA");
+    host_of(t->delivery->owner->config, host);
+    bool is_about_mail = t->smtp.step >= SMTP_TO;
     bool is_permanent = is_about_mail && t->error_reply[0] == '5' && !needs_login(t);
     int result = is_permanent ? ERR_BADARG : ERR_IO;
-    size_t n_rejected = (size_t)__builtin_popcount(t->rejected);
-    if (n_rejected > 0 && n_rejected == c->n_to)
+    if (transfer_are_all_rejected(t))
         delivery_end(t->delivery, result, remedy_of(t, code), "%s rejected all recipients: %s", host,
                      buf_cstr(&t->rejections));
     else

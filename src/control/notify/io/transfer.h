@@ -14,7 +14,7 @@ struct smtp { /* state of the mail transaction that follows authentication */
     ev_timer timeout;
     struct buf out, in; /* output, of which `sent` bytes are already sent; incomplete input line */
     size_t sent;
-    unsigned next_to, n_accepted; /* index of the next recipient; number of accepted recipients */
+    unsigned next_to; /* index of the next recipient */
     enum { SMTP_FROM, SMTP_TO, SMTP_DATA, SMTP_MESSAGE } step;
 };
 
@@ -26,14 +26,14 @@ struct transfer {
     struct curl_slist *headers;
     int sockets[SOCKETS_MAX]; /* sockets that libcurl has open; unused entries are -1 */
     bool is_running;          /* the easy handle is attached to `loop` */
+    bool is_greeted;          /* a command has been sent, so the mail server's greeting has arrived */
     bool is_logging_in;       /* SMTP AUTH is in progress, so outgoing lines must be redacted */
     size_t received;          /* bytes received of the HTTP response body or the SMTP replies */
     char error[CURL_ERROR_SIZE];
-    char last_command[REPLY_MAX]; /* the most recent SMTP command */
-    char error_reply[REPLY_MAX];  /* latest SMTP error reply, or the first line of the HTTP response body */
-    struct buf response;          /* the beginning of the HTTP response body */
-    uint32_t rejected;            /* bitmask of the recipients that the mail server rejected */
-    struct buf rejections;        /* text listing each rejected recipient with the server's reply */
+    char error_reply[REPLY_MAX]; /* latest SMTP error reply, or the first line of the HTTP response body */
+    struct buf response;         /* the beginning of the HTTP response body */
+    uint32_t rejected;           /* bitmask of the recipients that the mail server rejected */
+    struct buf rejections;       /* text listing each rejected recipient with the server's reply */
 };
 
 /* Returns true if the mail server has rejected the recipient with this index. */
@@ -42,9 +42,13 @@ static inline bool transfer_is_rejected(const struct transfer *t, size_t recipie
     return (t->rejected & (UINT32_C(1) << recipient)) != 0;
 }
 
+static inline bool transfer_are_all_rejected(const struct transfer *t) /* False for a webhook. */
+{
+    return t->rejected != 0 && (size_t)__builtin_popcount(t->rejected) == t->delivery->owner->config->n_to;
+}
+
 /* CURLOPT_DEBUGFUNCTION callback that appends protocol data to the transcript; smtp.c calls it too. For mail, it also
- * records the last command, error replies and rejected recipients, and shuts the sockets down for reading after QUIT.
- * Always returns 0. */
+ * records error replies, and shuts the sockets down for reading after QUIT. Always returns 0. */
 int transfer_on_debug(CURL *easy, curl_infotype type, char *data, size_t len, void *transfer);
 /* Saves the beginning of an HTTP response body for error messages. */
 void transfer_on_response(struct transfer *t, const char *data, size_t len);

@@ -237,6 +237,12 @@ def test_mail_with_a_certificate_and_a_login(site):
     assert site.safe.mails == []
 
 
+def test_rejected_recipient_with_a_long_address_is_reported(server, site):
+    address = "nobody@" + "subdomain." * 16 + "example.com"
+    s = server(config=f"[notify m]\ntype = mail\nserver = 127.0.0.1:{site.plain.port}\nto = {address}\n")
+    assert_fails(s, "m", "", f"rejected all recipients: {address} (550 5.1.1 no such user)")
+
+
 def test_implicit_tls_applies_even_with_tls_no(server, site):
     s = server(config=f"[notify m]\ntype = mail\nserver = smtps://127.0.0.1:{site.plain.port}\ntls = no\n"
                       "to = ops@example.com\n")
