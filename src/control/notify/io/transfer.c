@@ -366,18 +366,6 @@ static bool add_signature(struct transfer *t, const char *secret)
     return add_header(t, header);
 }
 
-/* Adds an Authorization header with a bearer token. Returns false if memory runs out. */
-static bool add_token(struct transfer *t, const char *token)
-{
-    struct buf header = {0};
-    buf_printf(&header, "Authorization: Bearer %s", token);
-    bool is_added = false;
-    if (!header.failed)
-        is_added = add_header(t, buf_cstr(&header));
-    buf_fini(&header);
-    return is_added;
-}
-
 /* Sets the URL of a webhook request. For Matrix, appends the message ID as the transaction ID, which the server uses to
  * drop duplicates. Returns false if memory runs out. */
 static bool set_url(struct transfer *t)
@@ -422,7 +410,8 @@ static bool set_webhook_login(struct transfer *t)
         return curl_easy_setopt(t->easy, CURLOPT_USERNAME, c->user) == CURLE_OK &&
                curl_easy_setopt(t->easy, CURLOPT_PASSWORD, c->password) == CURLE_OK;
     if (c->password != NULL)
-        return add_token(t, c->password);
+        return curl_easy_setopt(t->easy, CURLOPT_HTTPAUTH, CURLAUTH_BEARER) == CURLE_OK &&
+               curl_easy_setopt(t->easy, CURLOPT_XOAUTH2_BEARER, c->password) == CURLE_OK;
     return true;
 }
 
