@@ -167,7 +167,6 @@ struct alert_group *alerts_find_group(const struct alert_table *table, const cha
 static int join_group(struct alert_table *table, struct alert *alert, const char *service)
 {
     struct alert_group *group = alerts_find_group(table, service);
-    alert->service_hash = service_hash(table, service);
     if (group == NULL) {
         group = calloc(1, sizeof(*group));
         if (group == NULL)
@@ -175,7 +174,7 @@ static int join_group(struct alert_table *table, struct alert *alert, const char
         list_init(&group->failures);
         list_init(&group->losses);
         list_init(&group->shortages);
-        map_insert(&table->groups, &group->node, alert->service_hash);
+        map_insert(&table->groups, &group->node, service_hash(table, service));
     }
     group->refs++;
     alert->group = group;

@@ -38,11 +38,12 @@ const char *alert_record_token(const struct alert_record *r);
 
 /* What the alerts of one service have in common. It exists as long as any of them does. */
 struct alert_group {
-    struct map_node node; /* The hash is alert.service_hash. */
+    struct map_node node; /* The hash is that of the folded service name. */
     uint32_t refs;
     /* The active alerts: of registered instances, of instances that are gone, and of shortages. */
     struct list failures, losses, shortages;
     bool has_outlived_losses;   /* The service has been up since the latest loss. */
+    bool is_counted;            /* scratch space for counting the services of a message */
     struct alert *last_crashed; /* may be NULL */
     uint64_t last_order;        /* the highest instance.order at the time of that crash */
 };
@@ -79,7 +80,6 @@ struct alert {
     bool has_removed_instance; /* For a service that is down: a check's `remove=` has taken a failed instance. */
     bool is_recalled;          /* the restored history has an event of its subject */
     bool is_silenced;          /* a silence covers the alert */
-    uint64_t service_hash;     /* hash of the service name, or 0 for an alert about the server */
     char key[];                /* normalised "service/id", "service/" or "/component" */
 };
 

@@ -59,28 +59,21 @@ static bool select_alert(const struct notify *n, const struct notify_receiver *t
 
 /* ── building the message ── */
 
-/* Stores the number of distinct services among the alerts in *out. Returns 0 or ERR_NOMEM. */
-static int count_services(struct alert *const *selected, size_t n_selected, uint32_t *out)
+/* Returns the number of distinct services among the alerts. */
+static uint32_t count_services(struct alert *const *alerts, size_t n_alerts)
 {
-    size_t cap = 2 * n_selected + 1;             /* The set stays less than half full, so probing always ends. */
-    uint64_t *seen = calloc(cap, sizeof(*seen)); /* a hash set with linear probing; 0 is an empty slot */
-    if (seen == NULL)
-        return ERR_NOMEM;
-    *out = 0;
-    for (size_t i = 0; i < n_selected; i++) {
-        uint64_t hash = selected[i]->service_hash;
-        if (hash == 0) /* The alert is about the server. */
-            continue;
-        size_t slot = hash % cap;
-        while (seen[slot] != 0 && seen[slot] != hash)
-            slot = (slot + 1) % cap;
-        if (seen[slot] == 0) {
-            seen[slot] = hash;
-            (*out)++;
+    uint32_t n_services = 0;
+    for (size_t i = 0; i < n_alerts; i++)
+        if (alerts[i]->group != NULL)
+            alerts[i]->group->is_counted = false;
+    for (size_t i = 0; i < n_alerts; i++) {
+        struct alert_group *group = alerts[i]->group;
+        if (group != NULL && !group->is_counted) {
+            group->is_counted = true;
+            n_services++;
         }
     }
-    free(seen);
-    return 0;
+    return n_services;
 }
 
 /* Counts an event by kind, and raises the message's ID and severity to the event's number and severity. */
@@ -238,9 +231,7 @@ static int fill_message(struct notify *n, struct notify_receiver *to, struct ale
     rc = list_events(n, to, selected, n_selected, m);
     if (rc != 0)
         return rc;
-    rc = count_services(selected, n_selected, &m->n_services);
-    if (rc != 0)
-        return rc;
+    m->n_services = count_services(selected, n_selected);
     count_dropped(n, to, m);
     return 0;
 }
