@@ -3,6 +3,7 @@
  * No result, not even the choice between an explanation and an error, may depend on a service that the client may not
  * read. Such services are therefore removed from the lookup, and access is decided by the name alone. */
 #include "api/explain/explain.h"
+#include "control/notify/alerts.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -23,7 +24,7 @@
 #define TEXT_MAX       DNS_NAME_TEXT_MAX /* buffer size for a sentence or a reason */
 
 struct explanation {
-    const struct explain_request *rq;
+    const struct render_context *context;
     struct writer *w;
     struct publish_lookup match;
     const struct service *service;              /* also set if only the tag or instance ID is unknown */
@@ -61,7 +62,7 @@ static const char *describe_finding(const struct explanation *x, const struct in
     bool is_probed = spec_is_checked_by_server(i->spec, i->service->policy.check);
     if (i->is_silent && i->owner == NULL && !is_probed && spec_has_keeper(i->spec))
         snprintf(detail, sizeof(detail), "its client has not been heard for at least %s",
-                 duration_format_approx(x->rq->time->now_ms - i->checks->renewed_ms, age));
+                 duration_format_approx(x->context->time->now_ms - i->checks->renewed_ms, age));
     else
         (void)checks_reason(i->checks, detail);
     return with_detail(finding_rules[i->finding].text, detail[0] != '\0' ? detail : NULL, buffer);
@@ -79,10 +80,10 @@ static const char *describe_health(const struct explanation *x, const struct ins
         return spec_is_from_consul(i->spec) ? SILENT_CONSUL_REASON : SILENT_CLIENT_REASON;
     if (instance_has_lost_address(i, i->spec))
         return LOST_ADDRESS_REASON;
-    const char *limit = host_instances_limit(x->rq->host_instances, i);
+    const char *limit = host_instances_limit(x->context->host_instances, i);
     if (limit != NULL && i->state == STATE_PASSING)
         return with_detail("its addresses may be incomplete", limit, buffer);
-    if (i->state == STATE_PASSING && alert_instance_is_looping(x->rq->alerts, i)) {
+    if (i->state == STATE_PASSING && alert_instance_is_looping(x->context->alerts, i)) {
         char gap[DURATION_TEXT_MAX];
         snprintf(buffer, TEXT_MAX, "it is in a crash loop, so its alert remains until %s after the last crash",
                  duration_format(CRASH_LOOP_GAP_US / 1000, gap));
@@ -91,7 +92,7 @@ static const char *describe_health(const struct explanation *x, const struct ins
     /* If another node runs the checks, only the alert has their output. */
     bool has_results = instance_is_overdue(i) || instance_n_checks(i) > 0;
     if (!has_results)
-        return alert_failure_reason(x->rq->alerts, i);
+        return alert_failure_reason(x->context->alerts, i);
     return checks_reason(i->checks, buffer);
 }
 
@@ -115,7 +116,7 @@ static const char *describe_cause(const struct explanation *x, const struct inst
             return "";
         return with_detail(served_rules[REASON_MAINTENANCE].text, drain[0] != '\0' ? drain : "no reason given", buffer);
     case REASON_UNRESOLVED:
-        return with_detail(served_rules[own].text, host_instances_error(x->rq->host_instances, i), buffer);
+        return with_detail(served_rules[own].text, host_instances_error(x->context->host_instances, i), buffer);
     default:
         return served_rules[own].text;
     }
@@ -125,8 +126,8 @@ static const char *describe_cause(const struct explanation *x, const struct inst
 static void format_age(const struct explanation *x, const struct explain_row *row, char out[AGE_TEXT_MAX])
 {
     uint64_t age_ms = 0;
-    if (x->rq->time->wall_us > row->since_us)
-        age_ms = (x->rq->time->wall_us - row->since_us) / 1000;
+    if (x->context->time->wall_us > row->since_us)
+        age_ms = (x->context->time->wall_us - row->since_us) / 1000;
     char duration[DURATION_TEXT_MAX];
     duration_format_approx(age_ms, duration);
     if (row->rule == NULL)
@@ -176,17 +177,17 @@ static bool is_about(const struct change *change, const struct instance *i)
  * the time of the log's next entry is shown as a lower bound of the age. */
 static void write_instance(struct explanation *x, const struct instance *i)
 {
-    const struct loop_time *time = x->rq->time;
-    const struct alert_event *alert = alert_of_state(x->rq->alerts, i);
-    const struct change *change = changelog_after(x->rq->changelog, i->revision - 1);
-    enum served_reason reason = publish_lookup_reason(x->rq->publisher, &x->match, i);
+    const struct loop_time *time = x->context->time;
+    const struct alert_event *alert = alert_of_state(x->context->alerts, i);
+    const struct change *change = changelog_after(x->context->changelog, i->revision - 1);
+    enum served_reason reason = publish_lookup_reason(x->context->publisher, &x->match, i);
     char cause[TEXT_MAX], source[SOURCE_MAX + 1];
     struct explain_row row = {
         .id = i->spec->id,
         .state = instance_state_name(i->state),
         .rule = &served_rules[reason],
         .cause = describe_cause(x, i, reason, cause),
-        .source = registry_source(x->rq->registry, i, source),
+        .source = registry_source(x->context->registry, i, source),
         .is_exact = is_about(change, i) && change->old_state != i->state,
     };
     if (alert != NULL && alert_kind_is_failure(alert->kind))
@@ -208,7 +209,7 @@ static unsigned count_instances(struct explanation *x)
         x->n_registered++;
         if (instance_is_healthy(i))
             n_healthy++;
-        enum served_reason reason = publish_lookup_reason(x->rq->publisher, &x->match, i);
+        enum served_reason reason = publish_lookup_reason(x->context->publisher, &x->match, i);
         if (served_rules[reason].is_served)
             x->n_served++;
         if (reason == REASON_LAST_RESORT)
@@ -254,7 +255,8 @@ static void write_vanished(struct explanation *x)
         return;
     struct alert *at = NULL;
     for (;;) {
-        const struct alert_event *event = alert_next_vanished(x->rq->alerts, x->rq->client, x->match.owner, &at);
+        const struct alert_event *event =
+            alert_next_vanished(x->context->alerts, x->context->client, x->match.owner, &at);
         if (event == NULL)
             return;
         x->n_expired++;
@@ -299,14 +301,15 @@ PRINTF_LIKE(2, 3) static void add_sentence(struct explanation *x, const char *fm
  * services whose last instance left without deregistering. */
 static const char *find_similar_service(const struct explanation *x)
 {
-    const struct explain_request *rq = x->rq;
+    const struct render_context *context = x->context;
     if (x->match.owner[0] == '\0')
         return NULL;
     struct nearest near;
     nearest_init(&near, x->match.owner);
     size_t n_candidates = 0;
-    for (const struct service *s = registry_each(rq->registry, NULL); s != NULL; s = registry_each(rq->registry, s)) {
-        if (!access_allows(rq->client, RIGHT_READ, s->name))
+    for (const struct service *s = registry_each(context->registry, NULL); s != NULL;
+         s = registry_each(context->registry, s)) {
+        if (!access_allows(context->client, RIGHT_READ, s->name))
             continue;
         nearest_offer(&near, s->name);
         n_candidates++;
@@ -315,7 +318,7 @@ static const char *find_similar_service(const struct explanation *x)
     }
     struct alert *at = NULL;
     for (;;) {
-        const struct alert_event *down = alert_next_vanished(rq->alerts, rq->client, NULL, &at);
+        const struct alert_event *down = alert_next_vanished(context->alerts, context->client, NULL, &at);
         if (down == NULL)
             break;
         nearest_offer(&near, down->service);
@@ -390,7 +393,7 @@ static void describe_match(struct explanation *x, const char *name)
                      with, label, x->n_served, x->has_last_resorts ? " as a last resort" : "");
     else if (x->service != NULL)
         describe_unknown_label(x);
-    else if (!access_allows(x->rq->client, RIGHT_READ, x->match.owner))
+    else if (!access_allows(x->context->client, RIGHT_READ, x->match.owner))
         add_sentence(x,
                      "No static record has this name, but a wildcard, delegation or DNAME may cover it, or a service "
                      "that the token may not read.");
@@ -448,13 +451,13 @@ static bool describe_virtuals(struct explanation *x, const char *of_name)
     size_t n = 0;
     bool has_any = false;
     const struct config_virtual *all =
-        x->service != NULL ? publish_virtuals(x->rq->publisher, x->service->name, &n) : NULL;
+        x->service != NULL ? publish_virtuals(x->context->publisher, x->service->name, &n) : NULL;
     for (size_t i = 0; i < n; i++) {
         char address[IP_ENDPOINT_TEXT_MAX];
         struct virtual_targets targets;
         if (of_name != NULL && !is_virtual_name(&all[i], of_name))
             continue;
-        if (publish_virtual_targets(x->rq->publisher, &all[i], NULL, 0, &targets) != 0)
+        if (publish_virtual_targets(x->context->publisher, &all[i], NULL, 0, &targets) != 0)
             x->w->out->failed = true;
         add_sentence(x, "%s has the address %s, which leads to %zu instance%s on hosts that run rollcall-virtual.",
                      all[i].name, ip_endpoint_text(&all[i].at, address), targets.n, targets.n == 1 ? "" : "s");
@@ -469,7 +472,7 @@ static bool describe_virtuals(struct explanation *x, const char *of_name)
 /* Says where the data comes from on a cluster node that has lost etcd. */
 static void describe_outage(struct explanation *x)
 {
-    const struct node_list *nodes = x->rq->nodes;
+    const struct node_list *nodes = x->context->nodes;
     if (nodes == NULL || !nodes->lacks_etcd)
         return;
     if (nodes->relay != NULL)
@@ -505,49 +508,49 @@ static void write_sentences(struct explanation *x, const char *full_name, const 
 /* ── the whole explanation ── */
 
 /* Returns the service with this name if it exists and the client may read it, or else NULL. */
-static const struct service *readable_service(const struct explain_request *rq, const char *name)
+static const struct service *readable_service(const struct render_context *context, const char *name)
 {
-    if (!access_allows(rq->client, RIGHT_READ, name))
+    if (!access_allows(context->client, RIGHT_READ, name))
         return NULL;
-    return registry_service(rq->registry, name);
+    return registry_service(context->registry, name);
 }
 
 /* Returns true if `name` is that of a service that the client may read, and that has lost its last instance. */
-static bool is_vanished_service(const struct explain_request *rq, const char *name)
+static bool is_vanished_service(const struct render_context *context, const char *name)
 {
-    if (service_name_check(name, NULL) != 0 || !access_allows(rq->client, RIGHT_READ, name))
+    if (service_name_check(name, NULL) != 0 || !access_allows(context->client, RIGHT_READ, name))
         return false;
-    return alert_has_vanished(rq->alerts, name);
+    return alert_has_vanished(context->alerts, name);
 }
 
 /* Returns true if the user probably left out the domain: `text` is a single label, an SRV alias, the name of a service,
  * or ends with a service that is registered or has an alert. Only services that the client may read count. */
-static bool is_relative(const struct explain_request *rq, const char *text)
+static bool is_relative(const struct render_context *context, const char *text)
 {
     const char *dot = strrchr(text, '.');
-    if (dot == NULL || readable_service(rq, text) != NULL || is_vanished_service(rq, text))
+    if (dot == NULL || readable_service(context, text) != NULL || is_vanished_service(context, text))
         return true;
     const char *last_label = dot + 1;
-    if (last_label[0] == '_' || readable_service(rq, last_label) != NULL)
+    if (last_label[0] == '_' || readable_service(context, last_label) != NULL)
         return true;
-    if (!access_allows(rq->client, RIGHT_READ, last_label))
+    if (!access_allows(context->client, RIGHT_READ, last_label))
         return false;
-    return service_name_check(last_label, NULL) == 0 && alert_latest(rq->alerts, last_label, NULL) != NULL;
+    return service_name_check(last_label, NULL) == 0 && alert_latest(context->alerts, last_label, NULL) != NULL;
 }
 
 /* Sets x->match for `name`, the parsed form of `text`. If the name is relative and outside the local domains, appends
  * the first domain to `name` and looks that up instead. Returns 0 or ERR_NOMEM. */
 static int look_up(struct explanation *x, const char *text, struct dns_name *name)
 {
-    int rc = publish_lookup(x->rq->publisher, name, &x->match);
-    if (x->match.is_local || !is_relative(x->rq, text))
+    int rc = publish_lookup(x->context->publisher, name, &x->match);
+    if (x->match.is_local || !is_relative(x->context, text))
         return rc;
-    const struct dns_name *apex = publish_domain_at(x->rq->publisher, 0);
+    const struct dns_name *apex = publish_domain_at(x->context->publisher, 0);
     if (apex == NULL || name->len + apex->len > DNS_NAME_MAX)
         return rc;
     memcpy(name->wire + name->len - 1, apex->wire, apex->len); /* replaces the root label */
     name->len += apex->len - 1;
-    return publish_lookup(x->rq->publisher, name, &x->match);
+    return publish_lookup(x->context->publisher, name, &x->match);
 }
 
 /* Removes from the match all that depends on services that the client may not read. */
@@ -568,10 +571,10 @@ static const struct service *find_service(const struct explanation *x, const cha
 {
     if (x->match.service != NULL)
         return x->match.service;
-    const struct service *named = readable_service(x->rq, text);
+    const struct service *named = readable_service(x->context, text);
     if (named != NULL)
         return named;
-    return readable_service(x->rq, x->match.owner);
+    return readable_service(x->context, x->match.owner);
 }
 
 static const char *source_of(const struct instance *i)
@@ -589,9 +592,9 @@ static bool warn_of_collision(struct explanation *x, const struct instance *i)
     reverse_format(v4, sizeof(i->spec->v4), reverse);
     struct dns_name name;
     struct publish_lookup found;
-    if (dns_name_parse(reverse, &name, NULL) != 0 || publish_lookup(x->rq->publisher, &name, &found) != 0)
+    if (dns_name_parse(reverse, &name, NULL) != 0 || publish_lookup(x->context->publisher, &name, &found) != 0)
         return false;
-    hide_unreadable(x->rq->client, &found);
+    hide_unreadable(x->context->client, &found);
     for (size_t k = 0; k < found.n_at_address; k++) {
         const struct instance *other = found.at_address[k];
         bool is_on_same_host = strcmp(spec_agent_suffix(other->spec), spec_agent_suffix(i->spec)) == 0;
@@ -620,7 +623,7 @@ static void write_warnings(struct explanation *x, const struct dns_name *name)
             port_set_add(&ports, i->spec->port);
         char warning[PORT_SET_TEXT_MAX];
         size_t n;
-        const struct config_virtual *first = publish_virtuals(x->rq->publisher, x->match.service->name, &n);
+        const struct config_virtual *first = publish_virtuals(x->context->publisher, x->match.service->name, &n);
         if (port_set_warning(&ports, x->match.service->name, n > 0 && first->tag[0] == '\0', warning))
             writer_text(x->w, NULL, warning);
     }
@@ -641,13 +644,13 @@ static bool may_explain(const struct explanation *x)
     if (x->match.is_static || x->match.has_static_owner)
         return true;
     bool has_owner = x->match.owner[0] != '\0';
-    return access_allows(x->rq->client, RIGHT_READ, has_owner ? x->match.owner : NULL);
+    return access_allows(x->context->client, RIGHT_READ, has_owner ? x->match.owner : NULL);
 }
 
 /* Returns ERR_NOPERM with a message for the name `text`, which may be a mistyped name in the client's scope. */
 static int deny(const struct explanation *x, const char *text, struct err *e)
 {
-    const char *token = access_name(x->rq->client);
+    const char *token = access_name(x->context->client);
     const char *similar = find_similar_service(x);
     if (similar != NULL)
         return err_set(e, ERR_NOPERM, "token \"%s\" may not read \"%.100s\"; did you mean %s?", token, text, similar);
@@ -655,20 +658,21 @@ static int deny(const struct explanation *x, const char *text, struct err *e)
                    token, text);
 }
 
-int explain_name(const struct explain_request *rq, const char *text, const char *const notes[2], struct writer *w,
+int explain_name(const struct render_context *context, const char *text, const char *const notes[2], struct writer *w,
                  struct err *e)
 {
     struct dns_name name;
     if (dns_name_parse(text, &name, e) != 0)
         return ERR_BADARG;
     dns_name_fold_exact(&name);
-    struct explanation x = {.rq = rq, .w = w};
-    publish_strip_own_subdomain(rq->publisher, &name);
+    struct explanation x = {.context = context, .w = w};
+    publish_strip_own_subdomain(context->publisher, &name);
     if (look_up(&x, text, &name) != 0)
         w->out->failed = true;
-    hide_unreadable(rq->client, &x.match);
+    hide_unreadable(context->client, &x.match);
     bool is_unmatched = x.match.service == NULL && !x.match.is_static;
-    if (is_unmatched && is_vanished_service(rq, text)) /* A name with a dot is not the service label of any name. */
+    if (is_unmatched &&
+        is_vanished_service(context, text)) /* A name with a dot is not the service label of any name. */
         label_fold(text, x.match.owner);
     x.service = find_service(&x, text);
     if (!may_explain(&x))

@@ -2,26 +2,13 @@
 #ifndef API_EXPLAIN_EXPLAIN_H
 #define API_EXPLAIN_EXPLAIN_H
 
-#include "base/writer.h"
-#include "control/core/core.h"
-#include "control/notify/alerts.h"
-
-struct explain_request {
-    const struct registry *registry;
-    struct publisher *publisher;
-    const struct host_instances *host_instances; /* May be NULL. */
-    const struct changelog *changelog;
-    const struct alert_tracker *alerts;
-    const struct access_client *client;
-    const struct loop_time *time;
-    const struct node_list *nodes; /* NULL on a standalone server. */
-};
+#include "api/render/render.h"
 
 /* Writes why the name `text` does or does not resolve: its instances, an explanation and warnings. They complete an
  * open map, which is then closed; see EXPLAIN in rollcall-protocol(7). `notes` has two further sentences, each of which
  * may be NULL. Returns 0, ERR_BADARG, ERR_NOMEM, or ERR_NOPERM for a name outside the client's scope, whether or not it
  * exists. */
-int explain_name(const struct explain_request *rq, const char *text, const char *const notes[2], struct writer *w,
+int explain_name(const struct render_context *context, const char *text, const char *const notes[2], struct writer *w,
                  struct err *e) MUST_CHECK;
 
 #endif

@@ -129,13 +129,15 @@ static void write_node(struct writer *w, const struct comparison *c, const struc
     writer_close_map(w);
 }
 
-void render_nodes(struct writer *w, const char *key, const struct node_list *nodes, const struct access_client *client)
+void render_nodes(struct writer *w, const char *key, const struct render_context *context)
 {
+    const struct node_list *nodes = context->nodes;
+
     writer_open_array(w, key);
     if (nodes != NULL) {
         const struct comparison c = {.nodes = nodes,
                                      .reference = find_reference(nodes),
-                                     .shows_names = access_allows(client, RIGHT_ADMIN, NULL)};
+                                     .shows_names = access_allows(context->client, RIGHT_ADMIN, NULL)};
         for (const struct owner *node = next_by_name(nodes, ""); node != NULL; node = next_by_name(nodes, node->name))
             write_node(w, &c, node);
     }

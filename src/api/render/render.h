@@ -23,7 +23,8 @@ struct render_context {
     const struct host_instances *host_instances; /* NULL if host names are not resolved */
     const struct changelog *changelog;
     const struct alert_tracker *alerts;
-    const struct notify *notify; /* may be NULL */
+    const struct notify *notify;   /* may be NULL */
+    const struct node_list *nodes; /* NULL on a standalone server */
     const struct loop_time *time;
     const struct access_client *client;
     bool wants_secrets; /* checks are shown without redaction, if the client is an admin */
@@ -74,9 +75,8 @@ void render_audit(struct writer *w, const struct change *c, uint64_t number);
 
 /* ── node.c ── */
 
-/* Writes an array of the cluster's nodes, with the settings in which they differ. It is empty on a standalone
- * server, where `nodes` is NULL. */
-void render_nodes(struct writer *w, const char *key, const struct node_list *nodes, const struct access_client *client);
+/* Writes an array of the cluster's nodes with the settings in which they differ. It is empty on a standalone server. */
+void render_nodes(struct writer *w, const char *key, const struct render_context *context);
 
 /* ── alerts.c; an alert event is described in notify, which also sends it to webhooks ── */
 

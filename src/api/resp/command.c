@@ -162,6 +162,7 @@ struct render_context command_render_context(const struct command_server *s, con
                                    .changelog = s->changelog,
                                    .alerts = s->alerts,
                                    .notify = s->notify,
+                                   .nodes = s->cluster != NULL ? s->cluster->nodes : NULL,
                                    .time = s->time,
                                    .client = client};
 }

@@ -191,14 +191,7 @@ static enum command_outcome list_vanished(struct command_call *call)
 /* EXPLAIN [<name>]: explains why a name does or does not resolve. Without a name, lists the vanished services. */
 enum command_outcome command_explain(struct command_call *call)
 {
-    const struct command_server *s = call->server;
-    struct explain_request request = {.registry = s->registry,
-                                      .publisher = s->publisher,
-                                      .host_instances = s->host_instances,
-                                      .changelog = s->changelog,
-                                      .alerts = s->alerts,
-                                      .client = &call->client->access,
-                                      .time = s->time};
+    const struct render_context context = command_context(call);
     const char *const no_notes[2] = {NULL, NULL};
     size_t reply_at = call->reply.out->len;
     struct resp_backend backend;
@@ -206,11 +199,9 @@ enum command_outcome command_explain(struct command_call *call)
 
     if (call->argc == 1)
         return list_vanished(call);
-    if (s->cluster != NULL)
-        request.nodes = s->cluster->nodes;
     struct writer *w = resp_backend_init(&backend, &call->reply);
     writer_open_map(w, NULL);
-    if (explain_name(&request, call->argv[1].text, no_notes, w, &e) == 0) /* It closes the map. */
+    if (explain_name(&context, call->argv[1].text, no_notes, w, &e) == 0) /* It closes the map. */
         return COMMAND_REPLIED;
     call->reply.out->len = reply_at; /* The error replaces the unfinished map. */
     return command_fail_err(call, &e);
@@ -220,9 +211,10 @@ enum command_outcome command_explain(struct command_call *call)
 
 enum command_outcome command_nodes(struct command_call *call)
 {
+    const struct render_context context = command_context(call);
     struct resp_backend backend;
 
-    render_nodes(resp_backend_init(&backend, &call->reply), NULL, command_nodes_of(call), &call->client->access);
+    render_nodes(resp_backend_init(&backend, &call->reply), NULL, &context);
     return COMMAND_REPLIED;
 }
 

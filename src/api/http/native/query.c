@@ -87,18 +87,10 @@ static size_t run_query(struct http_call *call, struct query *q)
  * failure, replaces the response with an error. */
 static enum http_outcome explain(struct http_call *call, const char *const notes[2], const char *name, struct json *j)
 {
-    const struct core_deps *deps = call->server->deps;
-    const struct explain_request request = {.registry = deps->registry,
-                                            .publisher = deps->publisher,
-                                            .host_instances = deps->host_instances,
-                                            .changelog = deps->changelog,
-                                            .alerts = call->server->alert_events,
-                                            .client = &call->access,
-                                            .time = call->server->time,
-                                            .nodes = call->server->nodes};
+    const struct render_context context = api_context(call);
     struct writer w = writer_json(j);
     struct err e;
-    switch (explain_name(&request, name, notes, &w, &e)) {
+    switch (explain_name(&context, name, notes, &w, &e)) {
     case 0:
         return HTTP_RESPONDED;
     case ERR_NOPERM:

@@ -18,6 +18,7 @@ struct render_context api_context(const struct http_call *call)
                                    .changelog = s->deps->changelog,
                                    .alerts = s->alert_events,
                                    .notify = s->notify,
+                                   .nodes = s->nodes,
                                    .time = s->time,
                                    .client = &call->access};
 }

@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "api/explain/explain.h"
+#include "control/notify/alerts.h"
 #include "platform/config/config.h"
 #include "tests/unit/control/notify/notify_fixture.h"
 
@@ -43,12 +44,12 @@ static int teardown(void **state)
 static int try_explain(const char *name)
 {
     struct loop_time t = notify_now(&f);
-    const struct explain_request request = {.registry = f.dns.registry,
-                                            .publisher = f.dns.publisher,
-                                            .changelog = changelog,
-                                            .alerts = f.nodes[0].events,
-                                            .client = &client,
-                                            .time = &t};
+    const struct render_context request = {.registry = f.dns.registry,
+                                           .publisher = f.dns.publisher,
+                                           .changelog = changelog,
+                                           .alerts = f.nodes[0].events,
+                                           .client = &client,
+                                           .time = &t};
     assert_int_equal(dns_fixture_flush(&f.dns), 0);
     buf_reset(&reply);
     struct json json = json_begin(&reply, false);

@@ -300,7 +300,7 @@ static void nodes_are_sorted_and_show_their_differences(void **state)
     access_login(&reader, f.tokens, NULL);
     struct json j = json_begin(&f.body, false);
     struct writer w = writer_json(&j);
-    render_nodes(&w, NULL, &nodes, &reader);
+    render_nodes(&w, NULL, &(struct render_context){.nodes = &nodes, .client = &reader});
     const char *text = buf_cstr(&f.body);
     assert_has(text, "[{'name':'a',");
     assert_has(text,
