@@ -42,6 +42,14 @@ enum http_method {
     HTTP_OTHER = 1 << 5,
 };
 
+struct http_method_name {
+    enum http_method method;
+    const char *name, *lower_case;
+};
+
+/* All methods except HTTP_OTHER, in alphabetical order. The table ends with a NULL name. */
+extern const struct http_method_name http_methods[];
+
 /* All pointers must remain valid for the lifetime of the http_call. */
 struct http_request {
     enum http_method method;
@@ -240,6 +248,11 @@ struct http_route {
 /* NULL-terminated list of route tables, each ending with a NULL pattern. A path that matches a literal pattern is not
  * matched against patterns with placeholders. */
 extern const struct http_route *const http_routes[];
+
+#define HTTP_WORD_SIZE 64
+/* Copies the first word of a space-separated *list, such as http_route.query, to `word`, and removes it from the list.
+ * Returns false if the list is empty or NULL. */
+bool http_take_word(const char **list, char word[HTTP_WORD_SIZE]);
 
 /* Routes and authorizes a request. Returns true if http_call_run may follow, or false with an error response. */
 bool http_call_begin(struct http_call *call, struct http_server *server, struct http_request *request) MUST_CHECK;

@@ -1,34 +1,16 @@
 /* Generates the list of paths in rollcall-http(7) from the route tables. */
 #include "api/http/manual.h"
 
-#include <string.h>
-
 #include "api/http/http.h"
-#include "base/array.h"
-#include "base/text/cstr.h"
-
-static void write_methods(unsigned methods, struct buf *out)
-{
-    static const struct {
-        unsigned method;
-        const char *name;
-    } names[] = {{HTTP_GET, "GET"}, {HTTP_PUT, "PUT"}, {HTTP_POST, "POST"}, {HTTP_DELETE, "DELETE"}};
-    for (size_t i = 0; i < ARRAY_LEN(names); i++)
-        if ((methods & names[i].method) != 0)
-            buf_printf(out, " Cm %s", names[i].name);
-}
 
 static void write_parameters(const struct http_route *r, struct buf *out)
 {
     if (r->query == NULL && !r->can_wait)
         return;
     buf_puts(out, ".br\nParameters:");
-    for (const char *at = r->query; !cstr_is_empty(at);) {
-        size_t len = strcspn(at, " ");
-        buf_printf(out, "\n.Cm %.*s", (int)len, at);
-        at += len;
-        at += strspn(at, " ");
-    }
+    char name[HTTP_WORD_SIZE];
+    for (const char *names = r->query; http_take_word(&names, name);)
+        buf_printf(out, "\n.Cm %s", name);
     buf_puts(out, r->can_wait ? "\n.Cm index wait consistent stale\n" : "\n");
 }
 
@@ -41,7 +23,9 @@ void http_write_man(struct buf *out)
             unsigned methods = r->methods;
             if (r->is_write) /* Such a route accepts GET only for legacy clients. */
                 methods &= ~(unsigned)HTTP_GET;
-            write_methods(methods, out);
+            for (const struct http_method_name *m = http_methods; m->name != NULL; m++)
+                if ((methods & m->method) != 0)
+                    buf_printf(out, " Cm %s", m->name);
             buf_printf(out, " Pa %s\n%s\n", r->pattern, r->help);
             write_parameters(r, out);
         }

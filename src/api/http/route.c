@@ -14,6 +14,7 @@
 #include "api/http/routes.h"
 #include "base/duration.h"
 #include "base/minmax.h"
+#include "base/must.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
@@ -25,6 +26,11 @@
 
 const struct http_route *const http_routes[] = {http_consul_routes, http_api_routes, http_page_routes,
                                                 http_openapi_routes, NULL};
+
+const struct http_method_name http_methods[] = {
+    {HTTP_DELETE, "DELETE", "delete"}, {HTTP_GET, "GET", "get"}, {HTTP_OPTIONS, "OPTIONS", "options"},
+    {HTTP_POST, "POST", "post"},       {HTTP_PUT, "PUT", "put"}, {.name = NULL},
+};
 
 /* ── responses ── */
 
@@ -107,13 +113,19 @@ enum http_outcome http_fail_nomem(struct http_call *call)
     return http_fail(call, 500, "%s", err_string(ERR_NOMEM));
 }
 
-static enum http_outcome empty_response(struct http_call *call)
-{
-    (void)!http_response_begin(call, 200, NULL);
-    return HTTP_RESPONDED;
-}
-
 /* ── parameters ── */
+
+bool http_take_word(const char **list, char word[HTTP_WORD_SIZE])
+{
+    if (*list == NULL || **list == '\0')
+        return false;
+    size_t len = strcspn(*list, " ");
+    must(len < HTTP_WORD_SIZE);
+    cstr_from_bytes(word, *list, len);
+    *list += len;
+    *list += strspn(*list, " ");
+    return true;
+}
 
 const char *http_param(const struct http_call *call, const char *name)
 {
@@ -229,30 +241,23 @@ bool http_call_authorize(struct http_call *call)
 
 /* ── routing ── */
 
-/* Appends `name` to the comma-separated list in `out` if `methods` includes `method`. */
-static void append_method(char *out, size_t cap, unsigned methods, unsigned method, const char *name)
-{
-    size_t len = strlen(out);
-    if ((methods & method) != 0)
-        snprintf(out + len, cap - len, "%s%s", len > 0 ? "," : "", name);
-}
-
 /* Responds to a method that the path does not support, with an Allow header that lists `methods` and OPTIONS. The
  * status is 200 for an OPTIONS request, and otherwise 405. */
 static void respond_with_allowed_methods(struct http_call *call, unsigned methods)
 {
-    char allow[64] = "";
-    append_method(allow, sizeof(allow), methods, HTTP_DELETE, "DELETE");
-    append_method(allow, sizeof(allow), methods, HTTP_GET, "GET");
-    append_method(allow, sizeof(allow), ~0U, HTTP_OPTIONS, "OPTIONS");
-    append_method(allow, sizeof(allow), methods, HTTP_POST, "POST");
-    append_method(allow, sizeof(allow), methods, HTTP_PUT, "PUT");
+    char allow[sizeof(",DELETE,GET,OPTIONS,POST,PUT")] = "";
+    for (const struct http_method_name *m = http_methods; m->name != NULL; m++) {
+        if ((m->method & (methods | HTTP_OPTIONS)) != 0) {
+            strcat(allow, ",");
+            strcat(allow, m->name);
+        }
+    }
     if (call->request->method == HTTP_OPTIONS)
-        empty_response(call);
+        (void)!http_response_begin(call, 200, NULL);
     else
         http_fail(call, 405, "method %.16s not allowed", call->request->method_name);
     if (call->response != NULL)
-        http_response_header(call->response, "Allow", "%s", allow);
+        http_response_header(call->response, "Allow", "%s", allow + strlen(","));
 }
 
 static void refuse_path(struct http_call *call)

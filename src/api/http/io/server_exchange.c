@@ -280,14 +280,11 @@ static const char *header(struct exchange *x, const char *name)
 
 static enum http_method method_of(const char *name)
 {
-    static const struct {
-        const char *name;
-        enum http_method method;
-    } methods[] = {{"GET", HTTP_GET},   {"HEAD", HTTP_GET},      {"PUT", HTTP_PUT},
-                   {"POST", HTTP_POST}, {"DELETE", HTTP_DELETE}, {"OPTIONS", HTTP_OPTIONS}};
-    for (size_t i = 0; i < ARRAY_LEN(methods); i++)
-        if (strcmp(methods[i].name, name) == 0)
-            return methods[i].method;
+    if (strcmp(name, "HEAD") == 0)
+        return HTTP_GET;
+    for (const struct http_method_name *m = http_methods; m->name != NULL; m++)
+        if (strcmp(m->name, name) == 0)
+            return m->method;
     return HTTP_OTHER;
 }
 

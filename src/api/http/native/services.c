@@ -155,8 +155,6 @@ enum http_outcome api_overrides(struct http_call *call)
 
 /* ── drain, override, silence and deregister ── */
 
-#define PARAM_NAME_SIZE 16
-
 static uint16_t status_of(int code)
 {
     if (code == ERR_UNAVAILABLE || code == ERR_BLOCKED)
@@ -197,13 +195,10 @@ static enum http_outcome run_write(struct http_call *call, struct event ev)
 /* Returns true if a parameter is repeated, or is none of the route's. */
 static bool has_other_params(struct http_call *call)
 {
-    char name[PARAM_NAME_SIZE];
+    char name[HTTP_WORD_SIZE];
     size_t n_known = (http_param(call, "token") != NULL) + (http_param(call, "pretty") != NULL);
-    for (const char *at = call->route->query; *at != '\0'; at += strspn(at, " ")) {
-        CSTR_COPY_UNTIL(name, at, " ");
-        at += strlen(name);
+    for (const char *names = call->route->query; http_take_word(&names, name);)
         n_known += http_param(call, name) != NULL;
-    }
     return n_known < call->request->target.n_params;
 }
 

@@ -77,7 +77,7 @@ static void format_path(const char *pattern, char out[PATH_SIZE])
 /* Writes the media types of a body, unless it has none. `json_type` and `media` are as in struct http_route. */
 static void write_content(struct json *j, const char *json_type, const char *media)
 {
-    char name[SCHEMA_WORD_SIZE];
+    char name[HTTP_WORD_SIZE];
     if (json_type == NULL && media == NULL)
         return;
     json_open(j, "content", '{');
@@ -86,7 +86,7 @@ static void write_content(struct json *j, const char *json_type, const char *med
         schema_write(j, "schema", json_type, NULL);
         json_close(j, '}');
     }
-    while (schema_take_word(&media, name)) {
+    while (http_take_word(&media, name)) {
         json_open(j, name, '{');
         schema_write(j, "schema", "string", NULL);
         json_close(j, '}');
@@ -191,10 +191,6 @@ static bool is_first_with_pattern(const struct http_route *row)
 /* Writes the OpenAPI entry for the path of `row`, with the operations of all routes that have the same pattern. */
 static void write_path_item(struct json *j, const struct http_route *row)
 {
-    static const struct {
-        unsigned method;
-        const char *name;
-    } methods[] = {{HTTP_GET, "get"}, {HTTP_PUT, "put"}, {HTTP_POST, "post"}, {HTTP_DELETE, "delete"}};
     char text[PATH_SIZE];
     format_path(row->pattern, text);
     json_open(j, text, '{');
@@ -202,9 +198,9 @@ static void write_path_item(struct json *j, const struct http_route *row)
         for (const struct http_route *r = *table; r->pattern != NULL; r++) {
             if (strcmp(r->pattern, row->pattern) != 0)
                 continue;
-            for (size_t i = 0; i < ARRAY_LEN(methods); i++)
-                if ((r->methods & methods[i].method) != 0)
-                    write_operation(j, methods[i].name, r);
+            for (const struct http_method_name *m = http_methods; m->name != NULL; m++)
+                if ((r->methods & m->method) != 0)
+                    write_operation(j, m->lower_case, r);
         }
     }
     json_close(j, '}');

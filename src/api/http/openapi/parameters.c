@@ -104,14 +104,14 @@ static void write_parameter(struct json *j, const struct http_route *r, const ch
 /* `names` is separated by spaces, and may be NULL. */
 static void write_query(struct json *j, const struct http_route *r, const char *names)
 {
-    char name[SCHEMA_WORD_SIZE];
-    while (schema_take_word(&names, name))
+    char name[HTTP_WORD_SIZE];
+    while (http_take_word(&names, name))
         write_parameter(j, r, name);
 }
 
 void parameters_write(struct json *j, const struct http_route *r)
 {
-    char name[SCHEMA_WORD_SIZE];
+    char name[HTTP_WORD_SIZE];
     json_open(j, "parameters", '[');
     for (const char *at = http_pattern_arg(r->pattern); at != NULL; at = http_pattern_arg(at)) {
         CSTR_COPY_UNTIL(name, at, "/");

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "api/http/consul/filter.h"
+#include "api/http/http.h"
 #include "base/must.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
@@ -36,34 +37,22 @@ bool schema_take_optional(const char **type)
     return take_prefix(type, "optional ");
 }
 
-bool schema_take_word(const char **list, char word[SCHEMA_WORD_SIZE])
-{
-    if (*list == NULL || **list == '\0')
-        return false;
-    size_t len = strcspn(*list, " ");
-    must(len < SCHEMA_WORD_SIZE);
-    cstr_from_bytes(word, *list, len);
-    *list += len;
-    *list += strspn(*list, " ");
-    return true;
-}
-
 /* Compares like the decoder, so that "ServiceID" matches "service_id". `list` may be NULL. */
 static bool has_word(const char *list, const char *key)
 {
-    char word[SCHEMA_WORD_SIZE];
-    while (schema_take_word(&list, word))
+    char word[HTTP_WORD_SIZE];
+    while (http_take_word(&list, word))
         if (field_key_equals(word, key))
             return true;
     return false;
 }
 
 /* Converts the key of a field to the spelling of Consul's API: "tls_server_name" becomes "TLSServerName". */
-static void format_consul_key(const char *key, char out[SCHEMA_WORD_SIZE])
+static void format_consul_key(const char *key, char out[HTTP_WORD_SIZE])
 {
     static const char acronyms[] = "grpc http id tcp tls ttl udp";
-    char part[SCHEMA_WORD_SIZE];
-    must(strlen(key) < SCHEMA_WORD_SIZE);
+    char part[HTTP_WORD_SIZE];
+    must(strlen(key) < HTTP_WORD_SIZE);
     while (*key != '\0') {
         size_t len = strcspn(key, "_");
         CSTR_COPY_N(part, key, len);
@@ -108,10 +97,10 @@ static void add_enum(struct json *j, const char *const *words)
 
 static void add_one_of(struct json *j, const char *list)
 {
-    char word[SCHEMA_WORD_SIZE];
+    char word[HTTP_WORD_SIZE];
     json_text(j, "type", "string");
     json_open(j, "enum", '[');
-    while (schema_take_word(&list, word))
+    while (http_take_word(&list, word))
         json_text(j, NULL, word);
     json_close(j, ']');
 }
@@ -155,8 +144,8 @@ static void add_simple_type(struct json *j, const char *type)
 
 static void add_alternatives(struct json *j, const char *type)
 {
-    char first[SCHEMA_WORD_SIZE];
-    schema_take_word(&type, first);
+    char first[HTTP_WORD_SIZE];
+    http_take_word(&type, first);
     bool has_or = take_prefix(&type, "or ");
     must(has_or);
     json_open(j, "anyOf", '[');
@@ -293,7 +282,7 @@ static void add_custom_field(struct json *j, const struct field *f)
 
 static void write_field(struct json *j, const struct field *f, bool is_closed)
 {
-    char key[SCHEMA_WORD_SIZE];
+    char key[HTTP_WORD_SIZE];
     struct check_option_values values;
     bool is_rejected = f->type == FIELD_REJECTED || f->type == FIELD_TOLERATED;
     if (is_rejected && f->fallback == NULL)
@@ -338,11 +327,11 @@ static bool takes_attribute(const struct api_type *t, enum attribute_id id)
 
 static void write_members(struct json *j, const struct api_member *members)
 {
-    char name[SCHEMA_WORD_SIZE];
+    char name[HTTP_WORD_SIZE];
     for (const struct api_member *m = members; m != NULL && m->names != NULL; m++) {
         const char *type = m->type;
         schema_take_optional(&type);
-        for (const char *names = m->names; schema_take_word(&names, name);)
+        for (const char *names = m->names; http_take_word(&names, name);)
             schema_write(j, name, type, m->help);
     }
 }
@@ -363,12 +352,12 @@ static void add_properties(struct json *j, const struct api_type *t)
 
 static void write_required_names(struct json *j, const struct api_member *members)
 {
-    char name[SCHEMA_WORD_SIZE];
+    char name[HTTP_WORD_SIZE];
     for (const struct api_member *m = members; m != NULL && m->names != NULL; m++) {
         const char *type = m->type;
         if (schema_take_optional(&type))
             continue;
-        for (const char *names = m->names; schema_take_word(&names, name);)
+        for (const char *names = m->names; http_take_word(&names, name);)
             json_text(j, NULL, name);
     }
 }
@@ -393,11 +382,11 @@ static void add_required(struct json *j, const struct api_type *t)
  * type into a union. */
 static void add_needs_any(struct json *j, const char *names)
 {
-    char name[SCHEMA_WORD_SIZE];
+    char name[HTTP_WORD_SIZE];
     json_open(j, "not", '{');
     json_open(j, "not", '{');
     json_open(j, "anyOf", '[');
-    while (schema_take_word(&names, name)) {
+    while (http_take_word(&names, name)) {
         json_open(j, NULL, '{');
         json_open(j, "required", '[');
         json_text(j, NULL, name);

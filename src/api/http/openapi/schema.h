@@ -18,8 +18,6 @@
 
 #include "base/json.h"
 
-#define SCHEMA_WORD_SIZE 64
-
 struct field_table;
 
 /* Members of an object that have the same type. A table ends with NULL names. */
@@ -54,9 +52,6 @@ void schema_write(struct json *j, const char *key, const char *type, const char 
 void schema_write_named_types(struct json *j);
 /* Removes the word "optional" from the start of *type, and returns true if it was there. */
 bool schema_take_optional(const char **type);
-/* Copies the first word of the space-separated *list to `word`, and removes it from the list. Returns false if the list
- * is empty or NULL. */
-bool schema_take_word(const char **list, char word[SCHEMA_WORD_SIZE]);
 
 /* ── parameters.c ── */
 
