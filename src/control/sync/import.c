@@ -45,55 +45,31 @@ static void report_once(struct import_key *k, const char *reason)
 
 /* ── instances ── */
 
-/* Service name, NUL and instance ID, normalised for comparison: lower case, with '_' as '-'. */
-struct name {
-    size_t len;
-    char text[SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2];
-};
-
-/* Returns the key by which instances are compared: the service name, a NUL and the ID, in lower case and with '_' as
- * '-'. */
-static struct name name_of(const char *service, const char *id)
+static bool has_name(const struct import_instance *i, const char *service, const char *id)
 {
-    struct name n;
-    n.len = strlen(label_fold(service, n.text)) + 1;
-    n.len += strlen(label_fold(id, n.text + n.len));
-    return n;
+    return label_equal(i->service, service) && label_equal(i->spec->id, id);
 }
 
-static bool has_name(const struct import_instance *i, const struct name *name)
+static uint64_t hash_name(const struct import *m, const char *service, const char *id)
 {
-    const struct name own = name_of(i->service, i->spec->id);
-    return own.len == name->len && memcmp(own.text, name->text, name->len) == 0;
-}
-
-static bool has_same_name(const struct import_instance *a, const struct import_instance *b)
-{
-    const struct name name = name_of(b->service, b->spec->id);
-    return has_name(a, &name);
-}
-
-static uint64_t hash_of(const struct import *m, const struct name *name)
-{
-    return hash_bytes(name->text, name->len, m->options.seed);
+    char folded_service[SERVICE_NAME_MAX + 1], folded_id[INSTANCE_ID_MAX + 1];
+    uint64_t hash = hash_text(label_fold(service, folded_service), m->options.seed);
+    return hash_text(label_fold(id, folded_id), hash);
 }
 
 /* Returns the key that currently defines the named instance, or NULL. */
-static struct import_key *find_owner(const struct import *m, const struct name *name, uint64_t hash)
+static struct import_key *find_owner(const struct import *m, const char *service, const char *id)
 {
-    MAP_FOR_EACH_HASH (struct import_key, key, &m->instances, by_name, hash)
-        if (has_name(&key->instance, name))
+    MAP_FOR_EACH_HASH (struct import_key, key, &m->instances, by_name, hash_name(m, service, id))
+        if (has_name(&key->instance, service, id))
             return key;
     return NULL;
 }
 
 const struct import_instance *import_find(const struct import *m, const char *service, const char *id)
 {
-    const struct name name = name_of(service, id);
-    const struct import_key *k = find_owner(m, &name, hash_of(m, &name));
-    if (k == NULL)
-        return NULL;
-    return &k->instance;
+    const struct import_key *k = find_owner(m, service, id);
+    return k != NULL ? &k->instance : NULL;
 }
 
 const struct import_instance *import_each(const struct import *m, const struct import_instance *after)
@@ -153,7 +129,6 @@ static int remove_instance(struct import_key *k)
     map_remove(&m->instances, &k->by_name);
     map_remove(&m->endpoints, &k->by_endpoint);
     k->is_added = false;
-    m->counts.instances--;
     retry_soon(m); /* A rejected instance may have needed the name or the room. */
     return 0;
 }
@@ -164,28 +139,26 @@ static int add_instance(struct import_key *k)
 {
     struct import *m = k->range->import;
     struct err e;
-    const struct name name = name_of(k->instance.service, k->instance.spec->id);
-    uint64_t hash = hash_of(m, &name);
-    const struct import_key *owner = find_owner(m, &name, hash);
+    const char *service = k->instance.service;
+    const char *id = k->instance.spec->id;
+    const struct import_key *owner = find_owner(m, service, id);
     int rc;
     if (owner == NULL || owner == k)
         rc = m->sink.add(m->sink.arg, &k->instance, k->key, &e);
     else
-        rc = err_set(&e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already imported from the key %.128s",
-                     k->instance.spec->id, k->instance.service, owner->key);
+        rc = err_set(&e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already imported from the key %.128s", id,
+                     service, owner->key);
     if (rc == ERR_NOMEM)
         return rc;
     if (rc != 0) {
         report_once(k, e.text);
         return remove_instance(k);
     }
-    if (!k->is_added) {
-        map_insert(&m->instances, &k->by_name, hash);
-        m->counts.instances++;
-    } else {
+    if (k->is_added)
         map_remove(&m->endpoints, &k->by_endpoint);
-    }
-    map_insert(&m->endpoints, &k->by_endpoint, hash_endpoint(m, k->instance.service, k->instance.spec));
+    else
+        map_insert(&m->instances, &k->by_name, hash_name(m, service, id));
+    map_insert(&m->endpoints, &k->by_endpoint, hash_endpoint(m, service, k->instance.spec));
     k->is_added = true;
     if (k->instance.warning != NULL)
         report_once(k, k->instance.warning);
@@ -237,7 +210,7 @@ static void free_key(struct import_key *k)
  * the reference to its spec, even on failure. Returns 0 or ERR_NOMEM. */
 static int replace_instance(struct import_key *k, const struct import_instance *parsed)
 {
-    if (k->is_added && !has_same_name(&k->instance, parsed)) {
+    if (k->is_added && !has_name(&k->instance, parsed->service, parsed->spec->id)) {
         int rc = remove_instance(k);
         if (rc != 0) {
             spec_unref(parsed->spec);
@@ -400,6 +373,7 @@ void import_counts(const struct import *m, struct import_counts *out)
 {
     *out = m->counts;
     out->keys = m->keys.len;
+    out->instances = m->instances.len;
     out->is_complete = true;
     for (size_t i = 0; i < m->options.n_sources; i++)
         if (!m->ranges[i].was_synced)

@@ -134,11 +134,6 @@ static int parse_host_port(const char *text, size_t len, struct import_fields *p
     return 0;
 }
 
-static int read_plain(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e)
-{
-    return parse_host_port(kv->value, kv->value_len, p, e);
-}
-
 /* Returns a JSON member of any type as a string, to be validated later. Returns NULL if it is absent, null or 0.
  * `buffer` must be filled with zeros, and receives the text of a member that is not a string. */
 static const char *member_text(const json_t *object, const char *key, char buffer[NUMBER_TEXT_MAX])
@@ -165,7 +160,7 @@ static void add_meta(struct import_fields *p, const char *key, const char *text)
 /* Parses {"host": "10.0.0.5", "port": 8080, "priority": 10, "weight": 50, "ttl": 30, "text": "...", "group": "..."}. A
  * missing priority or weight gets rollcall's default, so that imported and registered instances share the traffic.
  * "ttl" is ignored, because the service defines the TTL. */
-static int read_skydns(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e)
+static int read_skydns(const json_t *value, struct import_fields *p, struct err *e)
 {
     const char *host = member_text(value, "host", p->host_text);
     const char *port = member_text(value, "port", p->port_text);
@@ -199,7 +194,7 @@ static void add_json_meta(struct import_fields *p, const char *key, const json_t
 }
 
 /* Parses {"Op": 0, "Addr": "10.0.0.5:8080", "Metadata": {"zone": "eu"}}. */
-static int read_endpoint(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e)
+static int read_endpoint(const json_t *value, struct import_fields *p, struct err *e)
 {
     const char *addr = json_string_value(json_object_get(value, "Addr"));
     if (addr == NULL)
@@ -212,15 +207,6 @@ static int read_endpoint(const struct etcd_kv *kv, struct import_fields *p, json
     add_meta(p, "metadata", json_string_value(metadata)); /* It may be a string instead of an object. */
     return parse_host_port(addr, strlen(addr), p, e);
 }
-
-static const struct form {
-    bool is_json, has_key_tags;
-    int (*read)(const struct etcd_kv *kv, struct import_fields *p, json_t *value, struct err *e);
-} forms[] = {
-    [IMPORT_SKYDNS] = {true, true, read_skydns},
-    [IMPORT_ENDPOINTS] = {true, false, read_endpoint},
-    [IMPORT_PLAIN] = {false, false, read_plain},
-};
 
 /* Returns true for the SkyDNS key of the domain itself, which is the prefix without its final slash. */
 static bool is_domain_key(const struct import_source *s, const struct etcd_kv *kv)
@@ -262,7 +248,7 @@ static int parse_key(const struct import_source *s, const struct etcd_kv *kv, st
     if (rc != 0)
         return rc;
     parse_id(rest, (size_t)(end - rest), p);
-    if (!forms[s->form].has_key_tags)
+    if (s->form != IMPORT_SKYDNS)
         return 0;
     if (!service_name_is_in_dns(out->service))
         return err_set(e, ERR_BADARG, "invalid service \"%s\": separate the labels of a SkyDNS key with '/'",
@@ -273,7 +259,6 @@ static int parse_key(const struct import_source *s, const struct etcd_kv *kv, st
 
 int import_read(const struct import_source *s, const struct etcd_kv *kv, struct import_instance *out, struct err *e)
 {
-    const struct form *form = &forms[s->form];
     struct import_fields p = {.in = {.author = AUTHOR_ADMIN}}; /* The operator has chosen the source. */
     p.in.meta = p.meta;
     int rc = parse_key(s, kv, &p, out, e);
@@ -283,16 +268,16 @@ int import_read(const struct import_source *s, const struct etcd_kv *kv, struct 
         memcpy(p.etcd_key, kv->key, kv->key_len);
         add_meta(&p, META_ETCD_KEY, p.etcd_key);
     }
-    json_t *value = NULL;
-    if (form->is_json) {
-        value = json_loadb(kv->value, kv->value_len, 0, NULL);
-        if (!json_is_object(value)) {
-            json_decref(value);
-            return err_set(e, ERR_BADARG, "invalid value \"%.*s\": expected a JSON object",
-                           (int)MIN(kv->value_len, QUOTED_MAX), kv->value);
-        }
-    }
-    rc = form->read(kv, &p, value, e);
+    json_t *value = s->form != IMPORT_PLAIN ? json_loadb(kv->value, kv->value_len, 0, NULL) : NULL;
+    if (s->form == IMPORT_PLAIN)
+        rc = parse_host_port(kv->value, kv->value_len, &p, e);
+    else if (!json_is_object(value))
+        rc = err_set(e, ERR_BADARG, "invalid value \"%.*s\": expected a JSON object",
+                     (int)MIN(kv->value_len, QUOTED_MAX), kv->value);
+    else if (s->form == IMPORT_SKYDNS)
+        rc = read_skydns(value, &p, e);
+    else
+        rc = read_endpoint(value, &p, e);
     if (rc == 0)
         rc = spec_new(&p.in, &spec_default_limits, &out->spec, e);
     out->warning = p.warning;
@@ -331,47 +316,40 @@ static void add_domain(struct import_source *s, const struct dns_name *domain)
     }
 }
 
-/* Expands one configured element into sources and returns their number. Only counts them if `out` is NULL. */
-static size_t expand_element(const struct config_import *c, const struct dns_name *domains, size_t n_domains,
-                             struct import_source *out)
+/* Appends the sources of one configured element to `all`, an array of struct import_source. */
+static void expand_element(const struct config_import *c, const struct dns_name *domains, size_t n_domains,
+                           struct buf *all)
 {
-    size_t n = 0;
+    struct import_source s;
     if (c->form == IMPORT_SKYDNS) {
-        if (out == NULL)
-            return n_domains;
-        for (; n < n_domains; n++) {
-            out[n] = make_source(c, c->keys, strlen(c->keys), false);
-            add_domain(&out[n], &domains[n]);
+        for (size_t i = 0; i < n_domains; i++) {
+            s = make_source(c, c->keys, strlen(c->keys), false);
+            add_domain(&s, &domains[i]);
+            buf_append(all, &s, sizeof(s));
         }
-        return n_domains;
+    } else if (c->is_names) {
+        for (const char *name = c->keys; *name != '\0'; name += strspn(name, "|")) {
+            s = make_source(c, name, strcspn(name, "|"), true);
+            buf_append(all, &s, sizeof(s));
+            name += s.prefix_len;
+        }
+    } else {
+        s = make_source(c, c->keys, strlen(c->keys), false);
+        buf_append(all, &s, sizeof(s));
     }
-    if (!c->is_names) {
-        if (out != NULL)
-            *out = make_source(c, c->keys, strlen(c->keys), false);
-        return 1;
-    }
-    for (const char *name = c->keys; *name != '\0'; n++) {
-        size_t len = strcspn(name, "|");
-        if (out != NULL)
-            out[n] = make_source(c, name, len, true);
-        name += len;
-        if (*name == '|')
-            name++;
-    }
-    return n;
 }
 
 int import_sources(const struct config_import *imports, size_t n, const struct dns_name *domains, size_t n_domains,
                    struct import_source **out, size_t *n_out)
 {
-    size_t total = 0, at = 0;
+    struct buf all = {0};
     for (size_t i = 0; i < n; i++)
-        total += expand_element(&imports[i], domains, n_domains, NULL);
-    *out = calloc(total + 1, sizeof(**out)); /* A size of 0 could yield NULL. */
-    if (*out == NULL)
+        expand_element(&imports[i], domains, n_domains, &all);
+    if (all.failed) {
+        buf_fini(&all);
         return ERR_NOMEM;
-    for (size_t i = 0; i < n; i++)
-        at += expand_element(&imports[i], domains, n_domains, *out + at);
-    *n_out = total;
+    }
+    *out = (void *)all.data;
+    *n_out = all.len / sizeof(**out);
     return 0;
 }
