@@ -26,11 +26,8 @@ libsync_io_a_SOURCES = \
 	src/control/sync/io/reconciler.h
 if WITH_ETCD
 libsync_io_a_SOURCES += \
-	src/control/sync/io/exports.c \
-	src/control/sync/io/exports.h \
 	src/control/sync/io/imports.c \
 	src/control/sync/io/imports.h \
-	src/control/sync/io/metrics.c \
 	src/control/sync/io/module.c \
 	src/control/sync/io/module.h
 endif

@@ -3,8 +3,6 @@
 #define CONTROL_SYNC_IO_MODULE_H
 
 #include "control/core/core.h"
-#include "control/sync/io/exports.h"
-#include "control/sync/io/imports.h"
 #include "control/notify/io/module.h"
 #include "platform/sys/module.h"
 
@@ -28,8 +26,5 @@ extern const struct module etcdsync_module;
 int etcdsync_module_start(struct etcdsync *s, const struct etcdsync_module_deps *deps,
                           const struct module_settings *settings, struct err *e) MUST_CHECK;
 extern const struct metric_table import_metrics, export_metrics;
-
-/* Emits the import and export metrics. `imports` and `exports` may be NULL. */
-void etcdsync_collect(const struct imports *imports, const struct exports *exports, struct metric_sink *sink);
 
 #endif
