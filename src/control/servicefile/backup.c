@@ -43,7 +43,7 @@ static const struct field override_rows[] = {
     {"priority", FIELD_NUMBER, AT(priority)}, {"answer", FIELD_STRING, AT(answer)},
     {"reason", FIELD_STRING, AT(reason)},
 };
-static const struct field_table override_table = {"an override", override_rows, FIELD_COUNT(override_rows)};
+static const struct field_table override_table = {"an override", override_rows, ARRAY_LEN(override_rows)};
 
 /* Decodes and validates one element of a backup's list of overrides. */
 static int read_override(struct decoder *d, const struct json_pos *p, struct override *out)
@@ -92,7 +92,7 @@ static const struct field token_rows[] = {
     {"rights", FIELD_STRING, .arg = offsetof(struct token_fields, rights)},
     {"revoked", FIELD_FLAG, .arg = offsetof(struct token_fields, revoked)},
 };
-static const struct field_table token_table = {"a token", token_rows, FIELD_COUNT(token_rows)};
+static const struct field_table token_table = {"a token", token_rows, ARRAY_LEN(token_rows)};
 
 static int read_rights(struct decoder *d, const struct field_value *v, struct backup_token *out)
 {

@@ -146,7 +146,7 @@ static int describe_check(struct decoder *d, struct definition *def, const struc
                                 {META_OUTPUT, c->output}};
     char number[sizeof("65535")];
     *decimal_put(number, (uint16_t)(k + 1)) = '\0';
-    for (size_t i = 0; i < FIELD_COUNT(rows); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         int rc = definition_add_meta(d, def, rows[i].key, number, rows[i].value);
         if (rc != 0)
             return rc;
@@ -234,7 +234,7 @@ static int store_listed_port(struct decoder *d, struct field_value *v, struct de
         {"port", FIELD_NUMBER, .arg = offsetof(struct listed_port, number)},
         {"default", FIELD_FLAG, .arg = offsetof(struct listed_port, is_default)},
     };
-    static const struct field_table table = {"a port", rows, FIELD_COUNT(rows)};
+    static const struct field_table table = {"a port", rows, ARRAY_LEN(rows)};
     if (json_is_object(v->pos.value)) {
         int rc = fields_decode(d, &v->pos, &table, &port);
         if (rc != 0)
@@ -378,7 +378,7 @@ static int store_tagged_address(struct decoder *d, const struct json_pos *p, str
         {"address", FIELD_STRING, .arg = offsetof(struct tagged_address, address)},
         {"port", FIELD_NUMBER, store_uint16, .arg = offsetof(struct tagged_address, port)},
     };
-    static const struct field_table table = {"a tagged address", rows, FIELD_COUNT(rows)};
+    static const struct field_table table = {"a tagged address", rows, ARRAY_LEN(rows)};
     char text[META_VALUE_MAX + 2]; /* a truncated value is still too long for spec_new */
     const char *value;
     if (p->key == NULL || !json_is_object(p->value))
@@ -436,13 +436,13 @@ static const struct field weights_rows[] = {
     {"passing", FIELD_NUMBER, store_weight, .arg = ATTRIBUTE_WEIGHT},
     {"warning", FIELD_NUMBER, store_uint16, .arg = offsetof(struct definition, warning_weight)},
 };
-static const struct field_table weights = {"weights", weights_rows, FIELD_COUNT(weights_rows)};
+static const struct field_table weights = {"weights", weights_rows, ARRAY_LEN(weights_rows)};
 
 static const struct field locality_rows[] = {
     {"region", FIELD_STRING, store_single, .arg = ATTRIBUTE_REGION},
     {"zone", FIELD_STRING, store_as_meta, .option = META_ZONE},
 };
-static const struct field_table locality = {"locality", locality_rows, FIELD_COUNT(locality_rows)};
+static const struct field_table locality = {"locality", locality_rows, ARRAY_LEN(locality_rows)};
 
 #define ONE(KEYWORD, name, ...) {#name, FIELD_ANY, store_one, .arg = ATTRIBUTE_##KEYWORD},
 #define MANY(KEYWORD, name, usage, option, placeholder, ...)                                                           \
@@ -474,7 +474,7 @@ static const struct field service_rows[] = {
     {"kind", FIELD_TOLERATED, .fallback = "typical", .hint = NO_MESH},
     {"token", .type = FIELD_IGNORED},
     ATTRIBUTE_TABLE(ONE, MANY)};
-const struct field_table definition_service_fields = {"a service", service_rows, FIELD_COUNT(service_rows)};
+const struct field_table definition_service_fields = {"a service", service_rows, ARRAY_LEN(service_rows)};
 
 /* Records Consul's warning weight, by default 1, as metadata. It is omitted if both weights are 1. Without a passing
  * weight, it is recorded only if it is set and the mode is strict. */

@@ -231,7 +231,7 @@ static const struct field check_rows[] = {
     DEFINITION_SCOPE("namespace"),
     DEFINITION_SCOPE("partition"),
 };
-const struct field_table definition_check_fields = {"a check", check_rows, FIELD_COUNT(check_rows)};
+const struct field_table definition_check_fields = {"a check", check_rows, ARRAY_LEN(check_rows)};
 
 /* Returns whether the field has an effect on checks of this type. */
 static bool applies_to(const struct field *f, enum check_type type)
@@ -399,7 +399,7 @@ bool definition_skips_check(struct decoder *d, const struct json_pos *p)
     static const char *const keys[] = {"docker_container_id", "alias_service", "alias_node", "os_service"};
     if (d->is_lenient)
         return false;
-    for (size_t i = 0; i < FIELD_COUNT(keys); i++) {
+    for (size_t i = 0; i < ARRAY_LEN(keys); i++) {
         if (field_member(p, keys[i]) == NULL)
             continue;
         json_pos_warn(

@@ -66,7 +66,6 @@ struct field_table {
     const struct field *rows;
     size_t n_rows;
 };
-#define FIELD_COUNT(rows) ARRAY_LEN(rows)
 
 /* Compares without regard to case and '_', because Consul's API has ServiceID where its files have service_id. */
 bool field_key_equals(const char *a, const char *b);

@@ -553,7 +553,7 @@ static const struct field backup_rows[] = {
     {"registry", FIELD_STRING, store_backup, .arg = offsetof(struct service_file_backup, registry)},
     {"time", FIELD_STRING, store_backup, .arg = offsetof(struct service_file_backup, time)},
 };
-static const struct field_table backup_table = {"a backup", backup_rows, FIELD_COUNT(backup_rows)};
+static const struct field_table backup_table = {"a backup", backup_rows, ARRAY_LEN(backup_rows)};
 
 static const struct field file_rows[] = {
     {"service", FIELD_ANY, .store = read_service_block},
@@ -563,14 +563,14 @@ static const struct field file_rows[] = {
     {"tokens", FIELD_ANY, .store = read_tokens},
     {"settings", FIELD_STRING, .store = read_settings},
 };
-static const struct field_table file_table = {"a service file", file_rows, FIELD_COUNT(file_rows)};
+static const struct field_table file_table = {"a service file", file_rows, ARRAY_LEN(file_rows)};
 
 static const struct field top_check_rows[] = {
     {"backup", FIELD_ANY, .store = backup_check_version},
     {"check", FIELD_ANY, .store = read_top_checks},
     {"checks", FIELD_ANY, .store = read_top_checks},
 };
-static const struct field_table top_check_table = {"a service file", top_check_rows, FIELD_COUNT(top_check_rows)};
+static const struct field_table top_check_table = {"a service file", top_check_rows, ARRAY_LEN(top_check_rows)};
 
 /* Returns whether `p` is a member of the root object. As a skips_unknown callback, it tolerates any key there. */
 static bool is_top_level(struct decoder *d, const struct json_pos *p)

@@ -167,7 +167,7 @@ int consul_draft_merge(struct consul_draft *d, const struct http_call *call, con
 static bool is_rebuilt(const char *key)
 {
     static const char *const prefixes[] = {META_CHECK, META_CHECKNAME, META_NOTES, META_RESULT, META_OUTPUT};
-    for (size_t i = 0; i < FIELD_COUNT(prefixes); i++)
+    for (size_t i = 0; i < ARRAY_LEN(prefixes); i++)
         if (ascii_has_prefix(key, prefixes[i]))
             return true;
     return strcmp(key, META_ID) == 0 || strcmp(key, META_NODE) == 0;

@@ -49,7 +49,7 @@ static int read_fields(struct consul_draft *d, json_t *json, struct catalog_fiel
         DEFINITION_SCOPE("namespace"),
         DEFINITION_SCOPE("partition"),
     };
-    static const struct field_table table = {"a catalog request", rows, FIELD_COUNT(rows)};
+    static const struct field_table table = {"a catalog request", rows, ARRAY_LEN(rows)};
     const struct json_pos p = {.value = json};
     *out = (struct catalog_fields){.status.text = "critical"};
     d->decoder.skips_unknown = skip_all;

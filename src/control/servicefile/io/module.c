@@ -39,18 +39,12 @@ struct services {
     /* The current scan. It copies its options, because a reload may free the configuration meanwhile. */
     enum scan_stage stage;
     char *dir, address[ADDRESS_TEXT_MAX];
+    json_t *found; /* during STAGE_PLAN, an object with the names of the files as its keys */
     bool is_forced, is_large;
     int rc;
-    pthread_t thread; /* While has_thread is set, it owns `set`, `rc`, `has_dir` and `n_errors`. */
+    pthread_t thread; /* While has_thread is set, it owns `set`, `found`, `rc`, `has_dir` and `n_errors`. */
     bool has_thread;
     atomic_bool is_thread_done;
-};
-
-/* State of one scan of the directory. */
-struct dir_scan {
-    struct services *v;
-    char **names; /* owned, sorted names of the files found */
-    size_t n_names, cap_names;
 };
 
 /* ── reporting ── */
@@ -118,9 +112,8 @@ static int parse(struct services *v, const char *name, const char *text, size_t 
 
 /* Parses a file that has changed, and updates the set. An invalid file is reported, and is no error here. Returns 0 or
  * ERR_NOMEM. */
-static int load_file(struct dir_scan *r, const struct services_file *f)
+static int load_file(struct services *v, const struct services_file *f)
 {
-    struct services *v = r->v;
     const char *name = f->name;
     uint64_t hash = hash_bytes(f->text, f->len, 0);
     bool is_unchanged = static_set_is_unchanged(v->set, name, hash);
@@ -147,44 +140,28 @@ static int load_file(struct dir_scan *r, const struct services_file *f)
     return rc;
 }
 
-static int add_name(struct dir_scan *r, const char *name)
-{
-    char **names = array_reserve(r->names, sizeof(*names), r->n_names, &r->cap_names, 16);
-    if (names == NULL)
-        return ERR_NOMEM;
-    r->names = names;
-    r->names[r->n_names] = strdup(name);
-    if (r->names[r->n_names] == NULL)
-        return ERR_NOMEM;
-    r->n_names++;
-    return 0;
-}
-
 /* Called for each file of the directory. Notes its name and loads it. An unreadable file (`text` is NULL) keeps its
  * last valid contents, and its error is reported if it is new or the scan is forced. Returns 0 or ERR_NOMEM. */
 static int on_file(void *arg, const struct services_file *f)
 {
-    struct dir_scan *r = arg;
+    struct services *v = arg;
     const char *name = f->name;
     const struct err *error = &f->error;
-    int rc = add_name(r, name);
-    if (rc != 0)
-        return rc;
+    if (json_object_set_new_nocheck(v->found, name, json_null()) != 0)
+        return ERR_NOMEM;
     if (f->text != NULL)
-        return load_file(r, f);
+        return load_file(v, f);
     uint64_t hash = hash_text(error->text, 1); /* hash the error so that a new one is logged */
-    if (!static_set_is_unchanged(r->v->set, name, hash) || r->v->is_forced)
-        report_file_error(r->v, name, error->text);
-    return static_set_invalidate(r->v->set, name, hash);
+    if (!static_set_is_unchanged(v->set, name, hash) || v->is_forced)
+        report_file_error(v, name, error->text);
+    return static_set_invalidate(v->set, name, hash);
 }
 
 /* ── directory scan ── */
 
-/* Returns whether the scan `arg` has found a file with this name. */
-static bool has_name(void *arg, const char *name)
+static bool is_found(void *found, const char *name)
 {
-    const struct dir_scan *r = arg;
-    return r->n_names > 0 && bsearch(&name, r->names, r->n_names, sizeof(*r->names), cstr_compare_items) != NULL;
+    return json_object_get(found, name) != NULL;
 }
 
 static void on_file_removed(void *arg, const char *name)
@@ -194,11 +171,11 @@ static void on_file_removed(void *arg, const char *name)
 
 /* Records whether the directory exists. A missing one is logged as a warning if it existed before, and otherwise only
  * at startup or on a reload (`is_forced`). */
-static void record_dir_presence(struct services *v, bool exists, bool is_forced)
+static void record_dir_presence(struct services *v, bool exists)
 {
     const char *path = v->dir;
     bool is_missing = path != NULL && !exists;
-    if (is_missing && (v->has_dir || is_forced)) {
+    if (is_missing && (v->has_dir || v->is_forced)) {
         log_event(v->has_dir ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, "services_dir", "path", path, "reason",
                   "the directory does not exist, so no service files are loaded", NULL);
     }
@@ -228,17 +205,16 @@ static int merge_files(struct services *v)
 
 /* Loads the directory's files into the set, and drops those that are gone. A missing or unconfigured directory counts
  * as empty. Returns 0, ERR_NOMEM, or the error of a directory that cannot be listed, which it also reports. */
-static int scan_dir(struct dir_scan *r)
+static int scan_dir(struct services *v)
 {
-    struct services *v = r->v;
     const char *path = v->dir;
     struct err e;
     int rc = ERR_NOTFOUND;
     if (path != NULL)
-        rc = services_dir_read(path, on_file, r, &e);
+        rc = services_dir_read(path, on_file, v, &e);
     if (rc == 0 || rc == ERR_NOTFOUND) {
-        record_dir_presence(v, rc == 0, v->is_forced);
-        static_set_prune(v->set, has_name, on_file_removed, r);
+        record_dir_presence(v, rc == 0);
+        static_set_prune(v->set, is_found, on_file_removed, v->found);
         return merge_files(v);
     }
     if (rc != ERR_NOMEM)
@@ -298,13 +274,11 @@ static void run_stage(struct services *v)
         return;
     }
     const struct static_sink sink = sink_of(v);
-    struct dir_scan r = {.v = v};
-    v->rc = scan_dir(&r);
+    v->found = json_object();
+    v->rc = v->found != NULL ? scan_dir(v) : ERR_NOMEM;
+    json_decref(v->found);
     if (v->rc == 0)
         v->rc = static_set_plan(v->set, &sink);
-    for (size_t i = 0; i < r.n_names; i++)
-        free(r.names[i]);
-    free(r.names);
 }
 
 /* Runs the current stage in the scan's own thread, and then wakes the control thread. */

@@ -226,16 +226,12 @@ struct services_watch {
 };
 
 /* Cancels the delays of a scheduled rescan, and calls the `changed` callback now. */
-static void report_change(struct services_watch *w)
+static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
 {
+    struct services_watch *w = timer->data;
     ev_timer_stop(w->loop, &w->debounce);
     ev_timer_stop(w->loop, &w->delay);
     w->callbacks.changed(w->callbacks.arg);
-}
-
-static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
-{
-    report_change(timer->data);
 }
 
 /* Schedules the `changed` callback for DEBOUNCE_S after this event, but at most DELAY_MAX_S after the first of a
@@ -243,10 +239,8 @@ static void on_timer(struct ev_loop *loop, struct ev_timer *timer, int events)
 static void schedule_rescan(struct services_watch *w)
 {
     timer_restart(w->loop, &w->debounce, DEBOUNCE_S);
-    if (!ev_is_active(&w->delay)) {
-        ev_timer_set(&w->delay, DELAY_MAX_S, 0.);
-        ev_timer_start(w->loop, &w->delay);
-    }
+    if (!ev_is_active(&w->delay))
+        timer_restart(w->loop, &w->delay, DELAY_MAX_S);
 }
 
 /* Returns the offset of the last path component, and sets *len to its length without trailing slashes. */
