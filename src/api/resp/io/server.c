@@ -37,10 +37,8 @@
 void protocol_server_counts(const struct protocol_server *c, struct protocol_counts *out)
 {
     *out = c->counts;
-    out->open = c->n_conns;
     out->max_open = c->admission.limit;
     out->buffered = c->admission.bytes;
-    out->watching = c->n_watching;
 }
 
 /* ── connection slots ── */
@@ -78,7 +76,7 @@ static int add_client(struct protocol_server *c, int fd, bool is_unix)
         return ERR_NOMEM;
     c->free_slot = c->slots[slot].next_free;
     c->slots[slot].conn = conn;
-    c->n_conns++;
+    c->counts.open++;
     c->counts.accepted++;
     conn->is_unix = is_unix;
     if (admission_add(&c->admission, &conn->admission, conn->client.access.address) != 0)
@@ -98,11 +96,11 @@ static void release_slot(struct conn *conn)
         s->generation = 1;
     s->next_free = c->free_slot;
     c->free_slot = conn->slot;
-    c->n_conns--;
+    c->counts.open--;
     if (conn->is_cleartext && !conn->is_unix)
         c->counts.cleartext--;
     if (!list_is_empty(&conn->watching))
-        c->n_watching--;
+        c->counts.watching--;
     conn_free(conn);
 }
 

@@ -74,7 +74,7 @@ struct protocol_server {
     struct operator_test operators;
     struct protocol_counts counts;
     struct conn_slot *slots; /* owned array of n_slots entries */
-    uint32_t n_slots, free_slot, n_conns, n_watching;
+    uint32_t n_slots, free_slot;
     uint64_t last_client;      /* ID of the most recently accepted client */
     uint64_t next_auth_log_ms; /* monotonic time before which authentication failures are not logged */
     struct list dirty, watching, lingering;

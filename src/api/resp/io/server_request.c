@@ -171,10 +171,10 @@ static void update_watchers(struct conn *c)
 
     if (c->client.watch != NULL && !is_listed) {
         list_push(&server->watching, &c->watching);
-        server->n_watching++;
+        server->counts.watching++;
     } else if (c->client.watch == NULL && is_listed) {
         list_remove(&c->watching);
-        server->n_watching--;
+        server->counts.watching--;
     }
 }
 

@@ -19,7 +19,6 @@
 struct imports {
     struct etcdsync_module_deps deps;
     uint64_t startup_ms; /* Deadline for the initial import, or 0 if startup is not waiting for it. */
-    const struct loop_time *time;
     struct import *import;
     struct effects effects;
     bool is_complete;             /* The completion of the initial import has been logged. */
@@ -34,7 +33,7 @@ static void apply_effects(struct imports *m)
     for (size_t i = 0; i < m->effects.n; i++)
         if (m->startup_ms != 0 && m->effects.items[i].type == EFFECT_CHANGE)
             m->effects.items[i].u.change.is_quiet = true;
-    core_effects(m->deps.core, &m->effects, m->time);
+    core_effects(m->deps.core, &m->effects, m->deps.time);
     effects_clear(&m->effects);
 }
 
@@ -53,7 +52,7 @@ static int on_add(void *arg, const struct import_instance *i, const char *key, s
                        i->service, file);
     }
     snprintf(origin, sizeof(origin), IMPORT_ORIGIN "%s", key);
-    int rc = registry_add_static(m->deps.registry, i->service, i->spec, origin, m->time->now_ms, &m->effects, e);
+    int rc = registry_add_static(m->deps.registry, i->service, i->spec, origin, m->deps.time->now_ms, &m->effects, e);
     apply_effects(m);
     return rc;
 }
@@ -65,7 +64,7 @@ static int on_withdraw(void *arg, const struct import_instance *i)
     struct imports *m = arg;
     if (m->deps.lifecycle->upgrade == UPGRADE_HANDED_OVER)
         return ERR_NOMEM;
-    int rc = registry_remove_static(m->deps.registry, i->service, i->spec->id, m->time->now_ms, &m->effects);
+    int rc = registry_remove_static(m->deps.registry, i->service, i->spec->id, m->deps.time->now_ms, &m->effects);
     apply_effects(m);
     core_delete_saved_health(m->deps.core, i->service, i->spec->id);
     return rc;
@@ -140,10 +139,9 @@ int imports_new(const struct etcdsync_module_deps *deps, const struct config *c,
     if (m == NULL)
         return ERR_NOMEM;
     m->deps = *deps;
-    m->time = deps->time;
     /* A cluster node does not wait, because the shared registry already contains the imported instances. */
     if (!deps->is_cluster)
-        m->startup_ms = m->time->mono_ms + STARTUP_MS;
+        m->startup_ms = m->deps.time->mono_ms + STARTUP_MS;
     m->reconciler = (struct reconciler){
         .core = deps->core, .main_loop = deps->main_loop, .time = deps->time, .marker = META_ETCD_KEY};
     reconciler_init(&m->reconciler);
@@ -195,7 +193,7 @@ void imports_tick(struct imports *m)
     struct import_counts counts;
     if (m == NULL)
         return;
-    import_tick(m->import, m->time->mono_ms);
+    import_tick(m->import, m->deps.time->mono_ms);
     import_counts(m->import, &counts);
     if (counts.is_complete && !m->is_complete) {
         m->is_complete = true;
@@ -208,7 +206,7 @@ void imports_tick(struct imports *m)
         return;
     }
     bool is_starting = m->startup_ms != 0;
-    if (is_starting && (counts.is_complete || m->time->mono_ms >= m->startup_ms)) {
+    if (is_starting && (counts.is_complete || m->deps.time->mono_ms >= m->startup_ms)) {
         m->startup_ms = 0;
         finish_startup(&m->deps, counts.is_complete);
     }
