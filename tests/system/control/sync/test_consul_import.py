@@ -443,6 +443,20 @@ def test_adding_and_removing_the_option(server, consul, apply):
         wait_addresses(s, "theirs.web", theirs)
 
 
+def test_reload_with_another_url_follows_the_new_server(importer, consul):
+    consul.add("web", "10.0.0.1")
+    s = importer()
+    assert addresses(s, "web") == ["10.0.0.1"]
+    with contextlib.closing(FakeConsul()) as other:
+        other.add("web", "10.0.0.2")
+        s.write("rollcalld.conf", f"[consul]\nimport = {other.url}\n")
+        reload(s)
+        wait_addresses(s, "web", ["10.0.0.2"])
+        consul.add("web", "10.0.0.3")
+        catch_up(s, other)
+        assert addresses(s, "web") == ["10.0.0.2"], "the previous server is no longer followed"
+
+
 def test_upgrade_keeps_serving_and_following(importer, consul):
     consul.add("web", "10.0.0.1")
     s = importer(**{what: f"127.0.0.1:{free_port()}" for what in ("dns", "registry", "http")})
