@@ -71,15 +71,20 @@ static void send_command(struct transfer *t, const char *command, const char *ad
     send_rest(t);
 }
 
-/* Starts sending the message and the final dot. It needs no dot-stuffing (RFC 5321 section 4.5.2), because notify_mail
- * begins no line with a dot. The transcript gets only its size. An error ends the transaction. */
+/* Starts sending the message with dot-stuffing and the final dot (RFC 5321 section 4.5.2). The transcript gets only its
+ * size. An error ends the transaction. */
 static void send_message(struct transfer *t)
 {
     const struct buf *body = &t->delivery->body;
     struct smtp *s = &t->smtp;
     buf_reset(&s->out);
     s->sent = 0;
-    buf_append(&s->out, body->data, body->len);
+    for (size_t i = 0; i < body->len; i++) {
+        bool starts_line = i == 0 || body->data[i - 1] == '\n';
+        if (starts_line && body->data[i] == '.')
+            buf_putc(&s->out, '.');
+        buf_putc(&s->out, (char)body->data[i]);
+    }
     buf_puts(&s->out, ".\r\n");
     transfer_on_debug(t->easy, CURLINFO_DATA_OUT, (char *)s->out.data, s->out.len, t);
     send_rest(t);
