@@ -75,7 +75,7 @@ static int apply_names(struct server *s, const struct inputs *in)
         .n_ns_v4 = ns.n_v4,
         .ns_v6 = ns.v6,
         .n_ns_v6 = ns.n_v6,
-        .answer = {.is_ra_always = c->dns.ra_always,
+        .answer = {.is_ra_always = c->dns.ra == CONFIG_RA_ALWAYS,
                    .has_chaos = c->dns.chaos,
                    .version = "rollcall " PACKAGE_VERSION,
                    .server_id = s->id},

@@ -109,7 +109,7 @@ static int run(const struct options *o, struct inputs *in, struct shared_text *c
 
 static void open_log(const struct config *c)
 {
-    if (strcmp(c->server.log, "syslog") == 0)
+    if (c->server.log == CONFIG_LOG_SYSLOG)
         log_open_syslog("rollcalld");
     else
         log_unblock_stderr();

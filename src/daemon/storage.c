@@ -19,7 +19,6 @@
 #include "base/io/clock.h"
 #include "base/list.h"
 #include "base/log.h"
-#include "control/store/io/backends.h"
 #include "control/store/io/sqlite.h"
 #include "control/store/io/sqlite_open.h"
 #include "control/store/io/sqlite_repair.h"
@@ -48,7 +47,7 @@ static bool is_denied(const char *path, int mode)
 
 int server_store_check(const struct config *c, struct err *e)
 {
-    if (strcmp(store_config(c)->type, store_sqlite.name) != 0)
+    if (store_config(c)->type != STORE_TYPE_SQLITE)
         return 0;
     char *path = store_path(c);
     if (path == NULL)
@@ -70,7 +69,7 @@ int server_store_check(const struct config *c, struct err *e)
 
 int server_store_salvage(const struct config *c, struct err *e)
 {
-    if (strcmp(store_config(c)->type, store_sqlite.name) != 0)
+    if (store_config(c)->type != STORE_TYPE_SQLITE)
         return err_set(e, ERR_BADARG, "--repair applies only to [store] type = sqlite");
     if (geteuid() == 0 && privileges_uid(c->server.user) != 0) { /* The new file must belong to that user. */
         int rc = privileges_drop(c->server.user, e);
@@ -103,7 +102,7 @@ int server_store_select(struct server *s)
     s->store_vtable = server_shared_store(c);
     if (s->store_vtable != NULL)
         return 0;
-    s->store_vtable = store_find(store_config(c)->type);
+    s->store_vtable = store_config(c)->type == STORE_TYPE_SQLITE ? &store_sqlite : &store_memory;
     s->store_path = store_path(c);
     if (s->store_path == NULL)
         return ERR_NOMEM;

@@ -12,7 +12,7 @@
 #include "base/buf.h"
 #include "model/registry/registry.h"
 #include "model/spec/spec.h"
-#include "control/store/io/backends.h"
+#include "control/store/io/sqlite.h"
 #include "tests/lib/c/heap.h"
 
 #define MANY      1000
@@ -42,8 +42,7 @@ static int setup(void **state)
 {
     struct fixture *f = calloc(1, sizeof(*f));
     assert_non_null(f);
-    f->vtable = store_at(*(const size_t *)*state);
-    assert_non_null(f->vtable);
+    f->vtable = *(const struct store_vtable **)*state;
     strcpy(f->directory, "/tmp/rollcall-store-XXXXXX");
     assert_non_null(mkdtemp(f->directory));
     snprintf(f->path, sizeof(f->path), "%s/store", f->directory);
@@ -534,21 +533,15 @@ static void open_does_not_leak_when_out_of_memory(void **state)
     f->vtable->close(NULL);
 }
 
-static void backend_is_found_by_name(void **state)
-{
-    assert_non_null(store_find("memory"));
-    assert_null(store_find("nosuch"));
-    assert_null(store_find(""));
-}
-
 int main(void)
 {
-    const struct store_vtable *vtable;
+    const struct store_vtable *const stores[] = {&store_memory, &store_sqlite};
     int failed = 0;
-    for (size_t i = 0; (vtable = store_at(i)) != NULL; i++) {
+    for (size_t i = 0; i < sizeof(stores) / sizeof(stores[0]); i++) {
+        const struct store_vtable *vtable = stores[i];
 #define TEST(f)                                                                                                        \
     {                                                                                                                  \
-        .name = #f, .test_func = f, .setup_func = setup, .teardown_func = teardown, .initial_state = &i                \
+        .name = #f, .test_func = f, .setup_func = setup, .teardown_func = teardown, .initial_state = &vtable           \
     }
         const struct CMUnitTest tests[] = {
             TEST(new_store_is_empty),
@@ -560,7 +553,6 @@ int main(void)
             TEST(kv_is_unchanged_when_out_of_memory),
             TEST(submit_recovers_from_out_of_memory),
             TEST(open_does_not_leak_when_out_of_memory),
-            cmocka_unit_test(backend_is_found_by_name),
         };
         const struct CMUnitTest durable_tests[] = {
             TEST(instances_survive_reopen),

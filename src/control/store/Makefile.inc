@@ -8,8 +8,6 @@ libstore_a_SOURCES = \
 
 noinst_LIBRARIES += libstore_io.a
 libstore_io_a_SOURCES = \
-	src/control/store/io/backends.c \
-	src/control/store/io/backends.h \
 	src/control/store/io/sqlite.c \
 	src/control/store/io/sqlite.h \
 	src/control/store/io/sqlite_audit.c \

@@ -1,7 +1,5 @@
 #include "control/store/options.h"
 
-#include <string.h>
-
 #include "platform/config/option.h"
 
 #define AT(field) .offset = offsetof(struct config_store, field)
@@ -9,7 +7,7 @@
 static const char *const store_words[] = {"memory", "sqlite", "etcd", NULL};
 
 static const struct option options[] = {
-    {"store", "type", &option_word, AT(type), .value = "sqlite", .dev_value = "memory", .words = store_words,
+    {"store", "type", &option_choice, AT(type), .value = "sqlite", .dev_value = "memory", .words = store_words,
      .is_fixed = true,
      .help = "Storage backend for registrations. With sqlite, they are stored in a local file, and acknowledged "
              "changes survive a crash or power failure. With memory, they are lost when the server exits. With etcd, "
@@ -26,5 +24,5 @@ const struct config_section store_section = {"store", OPTIONS(options), .size = 
 
 bool config_is_cluster(const struct config *c)
 {
-    return strcmp(store_config(c)->type, "etcd") == 0;
+    return store_config(c)->type == STORE_TYPE_ETCD;
 }

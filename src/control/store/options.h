@@ -5,7 +5,7 @@
 #include "platform/config/config.h"
 
 struct config_store {
-    char *type;
+    enum { STORE_TYPE_MEMORY, STORE_TYPE_SQLITE, STORE_TYPE_ETCD } type;
     char *path; /* SQLite file, or NULL for registry.db in the state directory */
 };
 

@@ -23,7 +23,7 @@ struct config_forward {
     struct config_clients allow;
     uint32_t timeout_ms, tries;
     bool has_random_case;
-    uint32_t cache; /* Cache size per worker, in bytes. */
+    uint64_t cache; /* Cache size per worker, in bytes. */
     uint32_t serve_stale_ms;
     const struct config_forward *domains; /* The [forward DOMAIN] sections. */
     size_t n_domains;

@@ -104,7 +104,8 @@ struct config {
         unsigned workers;               /* If 0, one worker per entry of `cpus`, or per core if `cpus` is empty. */
         uint16_t cpus[CONFIG_CPUS_MAX]; /* CPU numbers from cpu_affinity, in order and without duplicates */
         size_t n_cpus;                  /* 0 if the workers are not pinned to CPUs */
-        char *user, *state_dir, *log, *id;
+        char *user, *state_dir, *id;
+        enum { CONFIG_LOG_STDERR, CONFIG_LOG_SYSLOG } log;
         enum config_sandbox sandbox;
         enum log_level log_level;
         enum log_format log_format;
@@ -123,7 +124,8 @@ struct config {
         /* Default policy of all services: ttl, max_answers, answer, order, on_empty, protect_* and failover. */
         struct service_policy policy;
         struct config_clusters failover;
-        bool ra_always, chaos;
+        enum { CONFIG_RA_AUTO, CONFIG_RA_ALWAYS } ra;
+        bool chaos;
         uint32_t tcp_clients, tcp_clients_per_address; /* TCP connection limits per worker */
         uint32_t rate_limit;                           /* responses/s per worker and client network; 0 disables RRL */
         struct config_clients rate_limit_except;

@@ -101,8 +101,7 @@ struct config_schema {
 
 /* Scalar option types, defined in values.c. */
 extern const struct option_type option_count, option_count16, option_duration, option_seconds, option_size,
-    option_size64, option_yesno, option_switch, option_choice, option_word, option_text, option_region, option_address,
-    option_path;
+    option_yesno, option_choice, option_text, option_region, option_address, option_path;
 /* Like option_text, for a value that is never used as a path or a command and may therefore be shared. */
 extern const struct option_type option_phrase;
 bool option_always_portable(const char *value); /* The `is_portable` callback of a type without paths. */

@@ -92,7 +92,7 @@ static const struct option server_options[] = {
              "gain privileges through sudo or other setuid programs."},
     {"server", "state_dir", &option_path, AT(server.state_dir), .value = CONFIG_STATE_DIR, .max = PATH_BYTES,
      .is_fixed = true, .help = "Directory for persistent data, such as the SQLite database."},
-    {"server", "log", &option_word, AT(server.log), .value = "stderr", .words = log_words, .is_fixed = true,
+    {"server", "log", &option_choice, AT(server.log), .value = "stderr", .words = log_words, .is_fixed = true,
      .help = "Destination of log messages."},
     {"server", "log_level", &option_choice, AT(server.log_level), .value = "info", .dev_value = "debug",
      .words = log_level_words, .help = "Minimum severity of the messages that are logged."},

@@ -194,7 +194,7 @@ static const struct option dns_options[] = {
      .help = "Maximum time for which a service stays in protection mode (see protect_threshold), and the time for "
              "which an instance with an expired lease is retained in the state lost. The time limit is reset once the "
              "service has been above protect_threshold for this long."},
-    {"dns", "ra", &option_switch, AT(dns.ra_always), .value = "auto", .words = ra_words,
+    {"dns", "ra", &option_choice, AT(dns.ra), .value = "auto", .words = ra_words,
      .help = "When to set the RA (recursion available) flag in responses. With auto, it is set for clients that may "
              "use forwarding. With always, it is set for all clients, "
              "which helps stub resolvers that reject responses without it."},

@@ -43,7 +43,7 @@ char *option_bounds(const struct option *row, char out[OPTION_BOUNDS_MAX])
     char low[32], high[32];
     if (row->type == &option_duration || row->type == &option_seconds)
         snprintf(out, OPTION_BOUNDS_MAX, "%s to %s", duration_format(row->min, low), duration_format(row->max, high));
-    else if (row->type == &option_size || row->type == &option_size64)
+    else if (row->type == &option_size)
         snprintf(out, OPTION_BOUNDS_MAX, "%s to %s", size_text(row->min, low), size_text(row->max, high));
     else if (row->type == &option_count || row->type == &option_count16)
         snprintf(out, OPTION_BOUNDS_MAX, "%llu to %llu", (unsigned long long)row->min, (unsigned long long)row->max);
@@ -119,28 +119,14 @@ static int seconds_set(const struct option *row, const char *value, void *base, 
 
 /* Parses a number of bytes with an optional k, m or g suffix. Returns ERR_BADARG if it is invalid or outside the
  * option's range. */
-static int bytes_parse(const struct option *row, const char *value, uint64_t *out, struct err *e)
+static int size_set(const struct option *row, const char *value, void *base, struct err *e)
 {
     uint64_t n;
     int rc = size_parse(value, &n);
     if (rc != 0 || !is_in_bounds(row, n))
         return out_of_bounds(row, value, "a number of bytes (4096, 64k, 8m, 2g)", e);
-    *out = n;
+    *(uint64_t *)option_field(row, base) = n;
     return 0;
-}
-
-static int size_set(const struct option *row, const char *value, void *base, struct err *e)
-{
-    uint64_t n = 0;
-    int rc = bytes_parse(row, value, &n, e);
-    if (rc == 0)
-        *(uint32_t *)option_field(row, base) = (uint32_t)n;
-    return rc;
-}
-
-static int size64_set(const struct option *row, const char *value, void *base, struct err *e)
-{
-    return bytes_parse(row, value, option_field(row, base), e);
 }
 
 /* ── choices ── */
@@ -169,16 +155,6 @@ static int yesno_set(const struct option *row, const char *value, void *base, st
         }
     }
     return err_set(e, ERR_BADARG, "invalid value \"%.40s\": expected yes or no", value);
-}
-
-/* Stores a bool that is false for the row's first keyword, and true for its second. */
-static int switch_set(const struct option *row, const char *value, void *base, struct err *e)
-{
-    unsigned i;
-    int rc = option_word_index(row, value, &i, e);
-    if (rc == 0)
-        *(bool *)option_field(row, base) = i == 1;
-    return rc;
 }
 
 /* Stores the keyword's index in an enum field, which must have the size of an unsigned. */
@@ -242,16 +218,6 @@ static int address_set(const struct option *row, const char *value, void *base, 
     return text_set(row, value, base, e);
 }
 
-/* Stores a copy of the row's keyword that equals `value`, ignoring case. */
-static int word_set(const struct option *row, const char *value, void *base, struct err *e)
-{
-    unsigned i;
-    int rc = option_word_index(row, value, &i, e);
-    if (rc != 0)
-        return rc;
-    return text_copy(row, row->words[i], base);
-}
-
 void option_text_clear(const struct option *row, void *base)
 {
     char **field = option_field(row, base);
@@ -312,14 +278,11 @@ const struct option_type option_duration = {"duration", .set = duration_set, .is
                                             .is_portable = option_always_portable};
 const struct option_type option_seconds = {"duration", .set = seconds_set, .is_equal = is_equal_32,
                                            .is_portable = option_always_portable};
-const struct option_type option_size = {"size", .set = size_set, .is_equal = is_equal_32};
-const struct option_type option_size64 = {"size", .set = size64_set, .is_equal = is_equal_64};
+const struct option_type option_size = {"size", .set = size_set, .is_equal = is_equal_64};
 const struct option_type option_yesno = {"yes|no", .set = yesno_set, .is_equal = is_equal_bool,
                                          .is_portable = option_always_portable};
-const struct option_type option_switch = {"word", .set = switch_set, .is_equal = is_equal_bool};
 const struct option_type option_choice = {"word", .set = choice_set, .is_equal = is_equal_32,
                                           .is_portable = option_always_portable};
-const struct option_type option_word = {"word", .set = word_set, .is_equal = is_equal_text, .clear = option_text_clear};
 const struct option_type option_text = {"text", .set = text_set, .is_equal = is_equal_text, .clear = option_text_clear};
 const struct option_type option_phrase = {"text", .set = text_set, .is_equal = is_equal_text,
                                           .clear = option_text_clear, .is_portable = option_always_portable};

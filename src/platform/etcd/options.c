@@ -163,7 +163,7 @@ static const struct option options[] = {
      .help = "Length of history to retain when the cluster's leader compacts etcd. Compaction affects all keys in "
              "etcd, including those outside this cluster's prefix. 0 disables it; in that case, run etcd with "
              "--auto-compaction-retention so that its database does not grow indefinitely."},
-    {"etcd", "quota", &option_size64, AT(quota), .value = "2g", .min = MIB, .max = 1024 * GIB, .is_fixed = true,
+    {"etcd", "quota", &option_size, AT(quota), .value = "2g", .min = MIB, .max = 1024 * GIB, .is_fixed = true,
      .help =
          "Storage quota of etcd, in bytes. Set it to etcd's --quota-backend-bytes. The leader compacts earlier than "
          "compact says whenever the cluster has written a sixteenth of this size, and rollcall warns when the "

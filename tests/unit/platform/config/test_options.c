@@ -168,7 +168,7 @@ static void empty_file_yields_defaults(void **state)
     struct config *c = config_accept("");
     assert_int_equal(c->server.workers, 0);
     assert_null(c->server.user);
-    assert_string_equal(c->server.log, "stderr");
+    assert_int_equal(c->server.log, CONFIG_LOG_STDERR);
     assert_int_equal(c->server.log_level, LOG_LEVEL_INFO);
     assert_int_equal(c->dns.n_listen, 1);
     assert_int_equal(c->dns.listen[0].port, 53);
@@ -183,7 +183,7 @@ static void empty_file_yields_defaults(void **state)
     assert_int_equal(c->dns.policy.order, ORDER_ROTATE);
     assert_int_equal(c->dns.policy.on_empty, ON_EMPTY_NODATA);
     assert_null(c->dns.policy.check);
-    assert_false(c->dns.ra_always);
+    assert_int_equal(c->dns.ra, CONFIG_RA_AUTO);
     assert_true(c->dns.chaos);
     assert_int_equal(c->registry.n_listen, 2);
     assert_string_equal(c->registry.listen[1].path, "/run/rollcall/rollcall.sock");
@@ -192,7 +192,7 @@ static void empty_file_yields_defaults(void **state)
     assert_int_equal(c->registry.options.lease_max_ms, 86400000);
     assert_true(c->registry.options.allow_permanent);
     assert_true(c->registry.options.expiry_slice > 0);
-    assert_string_equal(store_config(c)->type, "sqlite");
+    assert_int_equal(store_config(c)->type, STORE_TYPE_SQLITE);
     assert_int_equal(c->n_services + c->n_scripts, 0);
     config_free(c);
 }
