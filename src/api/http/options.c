@@ -59,12 +59,7 @@ static int datacenter_set(const struct option *row, const char *value, void *bas
     return option_text.set(row, value, base, e);
 }
 
-static bool datacenter_is_equal(const struct option *row, const void *a, const void *b)
-{
-    return option_text.is_equal(row, a, b);
-}
-
-static const struct option_type option_datacenter = {"word", .set = datacenter_set, .is_equal = datacenter_is_equal,
+static const struct option_type option_datacenter = {"word", .set = datacenter_set,
                                                      .is_portable = option_always_portable, .clear = option_text_clear};
 
 static const char *const agent_per_host_words[] = {"auto", "yes", "no", NULL};

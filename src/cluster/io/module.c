@@ -249,7 +249,6 @@ int cluster_module_start(struct local_node *n, const struct cluster_module_deps 
     const char *password = settings->files;
     *n = (struct local_node){.deps = *deps,
                              .server_config = settings->config,
-                             .initial_config = settings->config,
                              .role = {.is_joining = true},
                              .time = deps->time,
                              .config = etcd_config(settings->config),
@@ -437,7 +436,7 @@ static void begin_iteration(struct local_node *n)
 static void publish_digest(struct local_node *n)
 {
     if (n->digest.len == 0)
-        digest_write(n->initial_config, n->server_config, &n->digest);
+        digest_write(n->server_config, &n->digest);
     if (n->digest.failed)
         buf_reset(&n->digest);
     if (n->digest.len > 0)

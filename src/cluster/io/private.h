@@ -53,7 +53,6 @@ struct local_node {
     struct cluster_module_deps deps;
     struct cluster_module_late_deps late; /* Zero until cluster_module_connect. */
     const struct config *server_config;   /* The whole configuration; a reload replaces it. */
-    const struct config *initial_config;
     struct buf digest; /* Of the settings in force (platform/config/digest.h); empty if it must be computed. */
     struct cluster_role role;
     struct etcd *etcd;

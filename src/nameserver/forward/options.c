@@ -76,12 +76,6 @@ static int upstreams_set(const struct option *row, const char *value, void *base
     return option_list(row, value, base, upstream_each, &f->n_upstreams, e);
 }
 
-static bool upstreams_is_equal(const struct option *row, const void *a, const void *b)
-{
-    const struct config_forward *x = a, *y = b;
-    return memcmp(x->upstreams, y->upstreams, sizeof(x->upstreams)) == 0;
-}
-
 /* Parses an option that is a domain other than the root. An empty value leaves the field unchanged. */
 static int domain_set(const struct option *row, const char *value, void *base, struct err *e)
 {
@@ -96,13 +90,8 @@ static int domain_set(const struct option *row, const char *value, void *base, s
     return 0;
 }
 
-static bool domain_is_equal(const struct option *row, const void *a, const void *b)
-{
-    return dns_name_is_equal(option_field_const(row, a), option_field_const(row, b));
-}
-
-static const struct option_type option_domain = {"domain", .set = domain_set, .is_equal = domain_is_equal};
-static const struct option_type option_upstreams = {"servers", .set = upstreams_set, .is_equal = upstreams_is_equal};
+static const struct option_type option_domain = {"domain", .set = domain_set};
+static const struct option_type option_upstreams = {"servers", .set = upstreams_set};
 
 /* Checks that the name of a [forward DOMAIN] section is a valid domain name. */
 static int check_name(const char *name, struct err *e)

@@ -33,18 +33,18 @@ static uint64_t hash_number(uint64_t hash, uint64_t number)
 }
 
 /* Gets the parsed value of a scalar option, so that 60s equals 1m and "on" equals "yes". Returns false for others. */
-static bool scalar_value(const struct option *row, const void *values, uint64_t *out)
+static bool scalar_value(const struct option *row, void *values, uint64_t *out)
 {
     const struct option_type *type = row->type;
-    const void *field = option_field_const(row, values);
+    const void *field = option_field(row, values);
     if (type == &option_yesno)
         *out = *(const bool *)field;
     else if (type == &option_count16)
         *out = *(const uint16_t *)field;
-    else if (type == &option_count || type == &option_choice)
+    else if (type == &option_count || type == &option_choice || type == &option_duration || type == &option_seconds)
         *out = *(const uint32_t *)field;
-    else if (type == &option_duration || type == &option_seconds)
-        *out = *(const uint32_t *)field;
+    else if (type == &option_size)
+        *out = *(const uint64_t *)field;
     else
         return false;
     return true;
@@ -71,12 +71,12 @@ static uint64_t hash_words(const char *text, size_t len, bool are_domains)
     return hash;
 }
 
-static uint64_t hash_option(const struct ini_section *s, const struct option *row)
+static uint64_t hash_option(const struct ini_section *s, const struct option *row, const char *default_text)
 {
     uint64_t number;
     const char *text = ini_value(s, row->key);
     if (text == NULL)
-        text = row->value;
+        text = default_text;
     if (text == NULL) /* An inherited value counts only where it is set. */
         return 0;
     if (scalar_value(row, s->values, &number))
@@ -110,14 +110,14 @@ static void add_entry(struct digest_entries *all, const char *name, uint64_t has
     entry->hash = hash;
 }
 
-static void add_options(struct digest_entries *all, const struct ini_section *initial, const struct ini_section *s)
+static void add_options(struct digest_entries *all, const struct ini_section *s)
 {
     char name[DIGEST_NAME_MAX];
     for (const struct option *row = s->section->rows; row < s->section->rows + s->section->n_rows; row++) {
         if (row->sharing == OPTION_LOCAL)
             continue;
         snprintf(name, sizeof(name), "[%s] %s", row->section, row->key);
-        add_entry(all, name, hash_option(row->is_fixed ? initial : s, row));
+        add_entry(all, name, hash_option(s, row, row->value));
     }
 }
 
@@ -132,7 +132,7 @@ static bool hash_section(const struct ini_section *s, uint64_t *out)
         has_any = true;
         if (row->is_after_1_0 && ini_value(s, row->key) == NULL)
             continue;
-        *out = hash_number(*out, hash_option(s, row));
+        *out = hash_number(*out, hash_option(s, row, row->value));
     }
     return has_any;
 }
@@ -163,7 +163,7 @@ static int compare_entries(const void *a, const void *b)
     return strcmp(((const struct digest_entry *)a)->name, ((const struct digest_entry *)b)->name);
 }
 
-void digest_write(const struct config *initial, const struct config *current, struct buf *out)
+void digest_write(const struct config *current, struct buf *out)
 {
     struct digest_entries *all = calloc(1, sizeof(*all));
     if (all == NULL) {
@@ -176,7 +176,7 @@ void digest_write(const struct config *initial, const struct config *current, st
         const struct config_section *section = current->schema->sections[i];
         const struct ini_section *unnamed = ini_find_section(current->ini, section);
         if (unnamed != NULL)
-            add_options(all, ini_find_section(initial->ini, section), unnamed);
+            add_options(all, unnamed);
         add_named_sections(all, current, section);
     }
     qsort(all->items, all->n, sizeof(all->items[0]), compare_entries);
@@ -186,6 +186,22 @@ void digest_write(const struct config *initial, const struct config *current, st
 }
 
 /* ── comparing ── */
+
+void config_fixed_changes(const struct config *current, const struct config *next, struct buf *out)
+{
+    const char *sep = "";
+    for (size_t i = 0; i < current->schema->n_sections; i++) {
+        const struct config_section *s = current->schema->sections[i];
+        const struct ini_section *before = ini_find_section(current->ini, s), *after = ini_find_section(next->ini, s);
+        for (const struct option *row = s->rows; row < s->rows + s->n_rows; row++) {
+            const char *default_text = option_default(row, current->is_dev);
+            if (!row->is_fixed || hash_option(before, row, default_text) == hash_option(after, row, default_text))
+                continue;
+            buf_printf(out, "%s%s.%s", sep, row->section, row->key);
+            sep = ", ";
+        }
+    }
+}
 
 bool digest_is_section(const char *name)
 {

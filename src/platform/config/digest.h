@@ -12,8 +12,8 @@
 
 #define DIGEST_NAME_MAX 96 /* size of a name such as "[dns] ttl" */
 
-/* Appends the digest, which is shorter than 64 KiB. The options that need a restart are taken from `initial`. */
-void digest_write(const struct config *initial, const struct config *current, struct buf *out);
+/* Appends the digest, which is shorter than 64 KiB. */
+void digest_write(const struct config *current, struct buf *out);
 /* Returns a hash of a token file that ignores comment lines, spacing and the order of the lines. It is 0
  * if `text` is NULL. */
 uint64_t digest_of_lines(const char *text);

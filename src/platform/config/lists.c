@@ -59,18 +59,6 @@ size_t *option_list_count(const struct option *row, void *base)
     return (size_t *)(void *)((char *)base + row->count_offset);
 }
 
-static size_t list_len(const struct option *row, const void *base)
-{
-    return *(const size_t *)(const void *)((const char *)base + row->count_offset);
-}
-
-/* Compares a list option in two section structs, byte by byte. `size` is that of one element. */
-static bool list_is_equal(const struct option *row, const void *a, const void *b, size_t size)
-{
-    size_t n = list_len(row, a);
-    return n == list_len(row, b) && memcmp(option_field_const(row, a), option_field_const(row, b), n * size) == 0;
-}
-
 /* ── listeners ── */
 
 static int unix_parse(const char *text, struct config_listen *out, struct err *e)
@@ -153,11 +141,6 @@ static int listen_set(const struct option *row, const char *value, void *base, s
     return option_list(row, value, base, listen_each, option_list_count(row, base), e);
 }
 
-static bool listen_is_equal(const struct option *row, const void *a, const void *b)
-{
-    return list_is_equal(row, a, b, sizeof(struct config_listen));
-}
-
 /* ── networks ── */
 
 /* Parses ADDRESS[/PREFIX] into a zeroed `out`. Without a prefix, the network is that one address. */
@@ -216,11 +199,6 @@ static int networks_set(const struct option *row, const char *value, void *base,
     return option_list(row, value, base, network_each, option_list_count(row, base), e);
 }
 
-static bool networks_is_equal(const struct option *row, const void *a, const void *b)
-{
-    return list_is_equal(row, a, b, sizeof(struct config_network));
-}
-
 /* ── regions ── */
 
 /* Validates element `i` of a list of regions, and stores its normalized name in the option's array. */
@@ -265,18 +243,6 @@ static int domains_set(const struct option *row, const char *value, void *base, 
     return option_list(row, value, base, domain_each, option_list_count(row, base), e);
 }
 
-static bool domains_is_equal(const struct option *row, const void *a, const void *b)
-{
-    const struct dns_name *x = option_field_const(row, a), *y = option_field_const(row, b);
-    size_t n = list_len(row, a);
-    if (n != list_len(row, b))
-        return false;
-    for (size_t i = 0; i < n; i++)
-        if (!dns_name_is_equal(&x[i], &y[i]))
-            return false;
-    return true;
-}
-
 /* ── file lists: matched to another list by index, so an empty element is stored as NULL ── */
 
 /* Stores a copy of element `i` of a list of paths. An empty element leaves its entry NULL, to keep the positions. */
@@ -305,19 +271,6 @@ static int files_set(const struct option *row, const char *value, void *base, st
 {
     size_t n;
     return option_list(row, value, base, file_each, &n, e);
-}
-
-bool option_texts_is_equal(const struct option *row, const void *a, const void *b)
-{
-    char *const *x = option_field_const(row, a);
-    char *const *y = option_field_const(row, b);
-    for (size_t i = 0; i < CONFIG_LIST_MAX; i++) {
-        if (x[i] == NULL && y[i] == NULL)
-            continue;
-        if (x[i] == NULL || y[i] == NULL || strcmp(x[i], y[i]) != 0)
-            return false;
-    }
-    return true;
 }
 
 /* ── host names or addresses with an optional port ── */
@@ -384,15 +337,6 @@ static int addresses_set(const struct option *row, const char *value, void *base
     return option_list(row, value, base, address_each, &n, e);
 }
 
-static bool addresses_is_equal(const struct option *row, const void *a, const void *b)
-{
-    const struct config *x = a, *y = b;
-    if (x->dns.n_ns_v4 != y->dns.n_ns_v4 || x->dns.n_ns_v6 != y->dns.n_ns_v6)
-        return false;
-    return memcmp(x->dns.ns_v4, y->dns.ns_v4, x->dns.n_ns_v4 * sizeof(x->dns.ns_v4[0])) == 0 &&
-           memcmp(x->dns.ns_v6, y->dns.ns_v6, x->dns.n_ns_v6 * sizeof(x->dns.ns_v6[0])) == 0;
-}
-
 /* ── client networks ── */
 
 /* Adds one element to a list of client networks: a network, or the keyword "local", which only sets a flag. */
@@ -411,12 +355,6 @@ static int clients_set(const struct option *row, const char *value, void *base, 
 {
     size_t n;
     return option_list(row, value, base, client_each, &n, e);
-}
-
-static bool clients_is_equal(const struct option *row, const void *a, const void *b)
-{
-    const struct config_clients *x = option_field_const(row, a), *y = option_field_const(row, b);
-    return x->has_local == y->has_local && x->n == y->n && memcmp(x->networks, y->networks, sizeof(x->networks)) == 0;
 }
 
 /* ── failover clusters ── */
@@ -444,11 +382,6 @@ static int clusters_set(const struct option *row, const char *value, void *base,
     struct config_clusters *c = option_field(row, base);
     memset(c, 0, sizeof(*c));
     return option_list(row, value, base, cluster_each, &c->n, e);
-}
-
-static bool clusters_is_equal(const struct option *row, const void *a, const void *b)
-{
-    return memcmp(option_field_const(row, a), option_field_const(row, b), sizeof(struct config_clusters)) == 0;
 }
 
 /* ── health checks ── */
@@ -481,19 +414,14 @@ static const char *check_hide(const char *value, char out[OPTION_REDACTED_MAX])
     return out;
 }
 
-const struct option_type option_listen = {"addresses", .set = listen_set, .is_equal = listen_is_equal};
-const struct option_type option_networks = {"networks", .set = networks_set, .is_equal = networks_is_equal,
-                                            .is_portable = option_always_portable};
+const struct option_type option_listen = {"addresses", .set = listen_set};
+const struct option_type option_networks = {"networks", .set = networks_set, .is_portable = option_always_portable};
 const struct option_type option_regions = {"regions", .set = regions_set, .is_portable = option_always_portable};
-const struct option_type option_domains = {"domains", .set = domains_set, .is_equal = domains_is_equal,
-                                           .is_portable = option_always_portable};
-const struct option_type option_files = {"paths", .set = files_set, .is_equal = option_texts_is_equal,
-                                         .clear = option_texts_clear};
-const struct option_type option_texts = {"list", .set = texts_set, .is_equal = option_texts_is_equal,
-                                         .clear = option_texts_clear};
-const struct option_type option_addresses = {"addresses", .set = addresses_set, .is_equal = addresses_is_equal};
+const struct option_type option_domains = {"domains", .set = domains_set, .is_portable = option_always_portable};
+const struct option_type option_files = {"paths", .set = files_set, .clear = option_texts_clear};
+const struct option_type option_texts = {"list", .set = texts_set, .clear = option_texts_clear};
+const struct option_type option_addresses = {"addresses", .set = addresses_set};
 const struct option_type option_check = {"check", .set = check_set, .clear = check_clear,
                                          .is_portable = option_always_portable, .redact = check_hide};
-const struct option_type option_clusters = {"domains", .set = clusters_set, .is_equal = clusters_is_equal,
-                                            .is_portable = option_always_portable};
-const struct option_type option_clients = {"networks", .set = clients_set, .is_equal = clients_is_equal};
+const struct option_type option_clusters = {"domains", .set = clusters_set, .is_portable = option_always_portable};
+const struct option_type option_clients = {"networks", .set = clients_set};

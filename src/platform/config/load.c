@@ -51,8 +51,7 @@ const struct option_type *option_shared_type(const struct option *row)
     return row->type;
 }
 
-/* Returns the default value of an option, or NULL if it has none. */
-static const char *default_value(const struct option *row, bool is_dev)
+const char *option_default(const struct option *row, bool is_dev)
 {
     if (is_dev && row->dev_value != NULL)
         return row->dev_value;
@@ -81,7 +80,7 @@ static int row_load(const struct ini_section *s, const struct option *row, bool 
     const char *value = configured_value(s, row, path);
     bool is_configured = value != NULL;
     if (!is_configured)
-        value = default_value(row, is_dev);
+        value = option_default(row, is_dev);
     if (value == NULL)
         return 0;
     const char *build_switch = disabled_by(s, row->key, value);
@@ -213,18 +212,4 @@ void config_free(struct config *c)
         ini_fini(c->ini);
     free(c->ini);
     free(c);
-}
-
-void config_fixed_changes(const struct config *current, const struct config *next, struct buf *out)
-{
-    const char *sep = "";
-    for (size_t i = 0; i < current->schema->n_sections; i++) {
-        const struct config_section *s = current->schema->sections[i];
-        for (const struct option *row = s->rows; row < s->rows + s->n_rows; row++) {
-            if (!row->is_fixed || row->type->is_equal(row, current->values[i].items, next->values[i].items))
-                continue;
-            buf_printf(out, "%s%s.%s", sep, row->section, row->key);
-            sep = ", ";
-        }
-    }
 }

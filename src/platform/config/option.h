@@ -29,7 +29,6 @@ struct option_type {
     /* Parses `value` into the field. It is called at most once for a field, which is zero unless the section's init
      * callback has set it. Returns 0, ERR_NOMEM, or ERR_BADARG with a message that describes a valid value. */
     int (*set)(const struct option *row, const char *value, void *base, struct err *e);
-    bool (*is_equal)(const struct option *row, const void *a, const void *b); /* required for is_fixed rows */
     void (*clear)(const struct option *row, void *base); /* frees the field's memory; may be NULL */
     /* Returns true if `value` names no file, socket or program, so that it may come from the network. If it is NULL, as
      * for a new type, no value may. */
@@ -107,6 +106,7 @@ extern const struct option_type option_phrase;
 bool option_always_portable(const char *value); /* The `is_portable` callback of a type without paths. */
 /* Returns the type that parses the option's value in the shared settings. */
 const struct option_type *option_shared_type(const struct option *row);
+const char *option_default(const struct option *row, bool is_dev); /* Returns NULL if the option has no default. */
 #define OPTION_BOUNDS_MAX 128
 /* Formats the valid values, such as "1 to 64", "1s to 24h" or "no|yes", or "" if unrestricted. Returns `out`. */
 char *option_bounds(const struct option *row, char out[OPTION_BOUNDS_MAX]);
@@ -133,8 +133,6 @@ int option_domain_parse(const char *text, struct dns_name *out, struct err *e) M
 size_t *option_list_count(const struct option *row, void *base);
 /* The `clear` callback for an option that owns an array of strings. Frees them and sets the entries to NULL. */
 void option_texts_clear(const struct option *row, void *base);
-/* Returns true if an option that is an array of strings has the same entries in the section structs `a` and `b`. */
-bool option_texts_is_equal(const struct option *row, const void *a, const void *b);
 extern const struct option_type option_listen, option_networks, option_domains, option_files, option_addresses,
     option_texts, option_check, option_regions, option_clients, option_clusters;
 
@@ -142,11 +140,6 @@ extern const struct option_type option_listen, option_networks, option_domains, 
 static inline void *option_field(const struct option *row, void *base)
 {
     return (char *)base + row->offset;
-}
-
-static inline const void *option_field_const(const struct option *row, const void *base)
-{
-    return (const char *)base + row->offset;
 }
 
 #endif

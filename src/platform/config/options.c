@@ -56,14 +56,7 @@ static int cpus_set(const struct option *row, const char *value, void *base, str
     return option_list(row, value, base, cpus_each, &n, e);
 }
 
-static bool cpus_is_equal(const struct option *row, const void *a, const void *b)
-{
-    const struct config *x = a, *y = b;
-    return x->server.n_cpus == y->server.n_cpus &&
-           memcmp(x->server.cpus, y->server.cpus, x->server.n_cpus * sizeof(x->server.cpus[0])) == 0;
-}
-
-static const struct option_type option_cpus = {"processors", .set = cpus_set, .is_equal = cpus_is_equal};
+static const struct option_type option_cpus = {"processors", .set = cpus_set};
 static const char *const log_level_words[] = {"error", "warn", "info", "debug", NULL};
 static const char *const tls_mode_words[] = {"require", "prefer", "allow", NULL};
 static const char *const log_format_words[] = {"text", "json", NULL};

@@ -225,35 +225,6 @@ void option_text_clear(const struct option *row, void *base)
     *field = NULL;
 }
 
-/* ── equality ── */
-
-static bool is_equal_32(const struct option *row, const void *a, const void *b)
-{
-    return memcmp(option_field_const(row, a), option_field_const(row, b), sizeof(uint32_t)) == 0;
-}
-
-static bool is_equal_64(const struct option *row, const void *a, const void *b)
-{
-    return memcmp(option_field_const(row, a), option_field_const(row, b), sizeof(uint64_t)) == 0;
-}
-
-static bool is_equal_16(const struct option *row, const void *a, const void *b)
-{
-    return memcmp(option_field_const(row, a), option_field_const(row, b), sizeof(uint16_t)) == 0;
-}
-
-static bool is_equal_bool(const struct option *row, const void *a, const void *b)
-{
-    return *(const bool *)option_field_const(row, a) == *(const bool *)option_field_const(row, b);
-}
-
-static bool is_equal_text(const struct option *row, const void *a, const void *b)
-{
-    const char *x = *(char *const *)option_field_const(row, a);
-    const char *y = *(char *const *)option_field_const(row, b);
-    return cstr_equal(x, y);
-}
-
 /* Validates a region name and stores a copy. The field stays NULL for an empty value. */
 static int region_set(const struct option *row, const char *value, void *base, struct err *e)
 {
@@ -270,24 +241,16 @@ bool option_always_portable(const char *value)
     return true;
 }
 
-const struct option_type option_count = {"number", .set = count_set, .is_equal = is_equal_32,
-                                         .is_portable = option_always_portable};
-const struct option_type option_count16 = {"number", .set = count16_set, .is_equal = is_equal_16,
-                                           .is_portable = option_always_portable};
-const struct option_type option_duration = {"duration", .set = duration_set, .is_equal = is_equal_32,
-                                            .is_portable = option_always_portable};
-const struct option_type option_seconds = {"duration", .set = seconds_set, .is_equal = is_equal_32,
-                                           .is_portable = option_always_portable};
-const struct option_type option_size = {"size", .set = size_set, .is_equal = is_equal_64};
-const struct option_type option_yesno = {"yes|no", .set = yesno_set, .is_equal = is_equal_bool,
-                                         .is_portable = option_always_portable};
-const struct option_type option_choice = {"word", .set = choice_set, .is_equal = is_equal_32,
+const struct option_type option_count = {"number", .set = count_set, .is_portable = option_always_portable};
+const struct option_type option_count16 = {"number", .set = count16_set, .is_portable = option_always_portable};
+const struct option_type option_duration = {"duration", .set = duration_set, .is_portable = option_always_portable};
+const struct option_type option_seconds = {"duration", .set = seconds_set, .is_portable = option_always_portable};
+const struct option_type option_size = {"size", .set = size_set};
+const struct option_type option_yesno = {"yes|no", .set = yesno_set, .is_portable = option_always_portable};
+const struct option_type option_choice = {"word", .set = choice_set, .is_portable = option_always_portable};
+const struct option_type option_text = {"text", .set = text_set, .clear = option_text_clear};
+const struct option_type option_phrase = {"text", .set = text_set, .clear = option_text_clear,
                                           .is_portable = option_always_portable};
-const struct option_type option_text = {"text", .set = text_set, .is_equal = is_equal_text, .clear = option_text_clear};
-const struct option_type option_phrase = {"text", .set = text_set, .is_equal = is_equal_text,
-                                          .clear = option_text_clear, .is_portable = option_always_portable};
-const struct option_type option_region = {"region", .set = region_set, .is_equal = is_equal_text,
-                                          .clear = option_text_clear};
-const struct option_type option_address = {"address", .set = address_set, .is_equal = is_equal_text,
-                                           .clear = option_text_clear};
-const struct option_type option_path = {"path", .set = path_set, .is_equal = is_equal_text, .clear = option_text_clear};
+const struct option_type option_region = {"region", .set = region_set, .clear = option_text_clear};
+const struct option_type option_address = {"address", .set = address_set, .clear = option_text_clear};
+const struct option_type option_path = {"path", .set = path_set, .clear = option_text_clear};

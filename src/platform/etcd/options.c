@@ -83,12 +83,6 @@ static int imports_set(const struct option *row, const char *value, void *base, 
     return option_list(row, value, base, import_each, option_list_count(row, base), e);
 }
 
-static bool imports_is_equal(const struct option *row, const void *a, const void *b)
-{
-    return memcmp(option_field_const(row, a), option_field_const(row, b),
-                  sizeof(struct config_import) * CONFIG_LIST_MAX) == 0;
-}
-
 /* Stores element `i` of the endpoints as "host:port". row->min is the default port. */
 static int host_each(const struct option *row, const char *element, size_t i, void *base, struct err *e)
 {
@@ -117,9 +111,8 @@ static int hosts_set(const struct option *row, const char *value, void *base, st
     return option_list(row, value, base, host_each, option_list_count(row, base), e);
 }
 
-static const struct option_type option_imports = {"imports", .set = imports_set, .is_equal = imports_is_equal};
-static const struct option_type option_hosts = {"hosts", .set = hosts_set, .is_equal = option_texts_is_equal,
-                                                .clear = option_texts_clear};
+static const struct option_type option_imports = {"imports", .set = imports_set};
+static const struct option_type option_hosts = {"hosts", .set = hosts_set, .clear = option_texts_clear};
 
 static const struct option options[] = {
     {"etcd", "endpoints", &option_hosts, LIST_AT(endpoints), .value = "127.0.0.1:2379", .min = ETCD_PORT,

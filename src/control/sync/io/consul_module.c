@@ -382,7 +382,7 @@ static int follow(struct consul_import *m, const struct module_settings *setting
         set_state(m, CONSUL_OFF);
         buf_fini(&m->digest);
         if (m->deps.nodes != NULL)
-            digest_write(settings->config, settings->config, &m->digest);
+            digest_write(settings->config, &m->digest);
         m->has_listing = m->is_partial = m->is_filtered = m->has_changes = false;
         m->error[0] = '\0';
         return 0;

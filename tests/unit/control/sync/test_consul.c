@@ -1089,7 +1089,7 @@ static void instances_are_removed_once_no_node_has_the_option(void **state)
         f.peer_report.address = rows[i].peer_address;
         if (rows[i].peer_config != NULL) {
             struct config *config = config_accept(rows[i].peer_config);
-            digest_write(config, config, &f.peer_digest);
+            digest_write(config, &f.peer_digest);
             config_free(config);
             f.peer_report.digest = buf_cstr(&f.peer_digest);
         }

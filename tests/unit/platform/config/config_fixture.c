@@ -98,7 +98,6 @@ static void check_reload(const struct config_section *s, const struct option *ro
     buf_init(&names, 0);
     config_fixed_changes(current, next, &names);
     assert_string_equal(buf_cstr(&names), row->is_fixed ? name : "");
-    assert_false(row->type->is_equal(row, config_values(current, s)->items, config_values(next, s)->items));
     buf_fini(&names);
     config_free(current);
     config_free(next);

@@ -99,18 +99,19 @@ static void sample_shows_actual_defaults(void **state)
     buf_init(&uncommented, 0);
     config_write_sample(&daemon_schema, &sample);
     uncomment(&sample, &uncommented);
-    struct config *shown = config_accept(buf_cstr(&uncommented)), *empty = config_accept("");
+    struct config *shown = config_accept(buf_cstr(&uncommented));
     for (size_t i = 0; i < daemon_schema.n_sections; i++) {
         const struct config_section *s = daemon_schema.sections[i];
         for (const struct option *row = s->rows; row < s->rows + s->n_rows; row++) {
             bool is_default = row->type != NULL && row->value != NULL && row->value[0] != '\0';
-            if (is_default && s->sample_name == NULL &&
-                !row->type->is_equal(row, config_values(shown, s)->items, config_values(empty, s)->items))
+            if (!is_default || s->sample_name != NULL)
+                continue;
+            const char *value = ini_value(ini_find_section(shown->ini, s), row->key);
+            if (value != NULL && strcmp(value, row->value) != 0)
                 fail_msg("[%s] %s", row->section, row->key);
         }
     }
     config_free(shown);
-    config_free(empty);
     buf_fini(&sample);
     buf_fini(&uncommented);
 }

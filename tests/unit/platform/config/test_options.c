@@ -163,6 +163,17 @@ static void changed_restart_only_options_are_listed(void **state)
     config_free(c);
 }
 
+static void another_spelling_needs_no_restart(void **state)
+{
+    struct config *a = config_accept("[dns]\nlisten = 127.0.0.1:1,[::1]:2\n");
+    struct config *b = config_accept("[dns]\nlisten = 127.0.0.1:1 , [::1]:2\n[server]\nworkers = 0\nlog = STDERR\n");
+    struct buf names = {0};
+    config_fixed_changes(a, b, &names);
+    assert_int_equal(names.len, 0);
+    config_free(a);
+    config_free(b);
+}
+
 static void empty_file_yields_defaults(void **state)
 {
     struct config *c = config_accept("");
@@ -240,6 +251,7 @@ int main(void)
         cmocka_unit_test(region_options_match_the_specification),
         cmocka_unit_test(script_options_match_the_specification),
         cmocka_unit_test(changed_restart_only_options_are_listed),
+        cmocka_unit_test(another_spelling_needs_no_restart),
         cmocka_unit_test(empty_file_yields_defaults),
         cmocka_unit_test(cpu_affinity_accepts_ordered_numbers_and_ranges),
         cmocka_unit_test(dev_is_loopback_and_verbose_and_can_be_overridden),

@@ -185,7 +185,7 @@ static void write_digest(const char *text, struct buf *out)
     const struct config_source source = {.schema = &daemon_schema};
     struct config *c;
     assert_int_equal(config_parse(text, strlen(text), "local", &source, &c, NULL), 0);
-    digest_write(c, c, out);
+    digest_write(c, out);
     config_free(c);
 }
 
