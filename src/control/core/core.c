@@ -10,8 +10,8 @@
  * Error handling:
  * - An operation that the store rejects on submission is reported to the registry as failed at the end of the
  *   iteration. It is not ordered relative to the store's updates.
- * - A step that runs out of memory changes nothing. A request gets ERR_UNAVAILABLE; store updates, timers and closed
- *   sessions are retried after RETRY_MS. If a closed session cannot even be recorded, its leases expire normally.
+ * - A step that runs out of memory changes nothing. A request gets ERR_UNAVAILABLE; store updates and timers are
+ *   retried after RETRY_MS. A closed session needs only a slot in the vector; without one, its leases expire normally.
  * - If cluster updates cannot be applied at the start of an iteration, its requests get ERR_UNAVAILABLE, because they
  *   would be evaluated against stale data.
  * - If the vector cannot grow, changes are published and replies are delivered early to free space.
@@ -21,7 +21,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "base/array.h"
 #include "base/must.h"
 #include "model/registry/override/override.h"
 
@@ -50,13 +49,11 @@ struct core {
     size_t n_writes;      /* Store operations and changes in the current iteration. */
     struct store_update updates[UPDATE_BATCH];
     size_t updates_at, updates_n; /* Range of `updates` that has not been processed yet. */
-    uint64_t *closed;             /* Closed sessions that still have to be reported to the registry. */
-    size_t closed_n, closed_cap;
-    uint64_t retry_ms;     /* Lease clock time to retry after an allocation failure, or 0. */
-    bool has_changes;      /* The changelog has changed since the watchers were last woken. */
-    bool must_resync;      /* The probe scheduler or host resolver missed a change for lack of memory. */
-    bool has_work;         /* core_tick has new events or unfinished work to process. */
-    bool is_replica_stale; /* Cluster updates failed for lack of memory, so requests must be rejected. */
+    uint64_t retry_ms;            /* Lease clock time to retry after an allocation failure, or 0. */
+    bool has_changes;             /* The changelog has changed since the watchers were last woken. */
+    bool must_resync;             /* The probe scheduler or host resolver missed a change for lack of memory. */
+    bool has_work;                /* core_tick has new events or unfinished work to process. */
+    bool is_replica_stale;        /* Cluster updates failed for lack of memory, so requests must be rejected. */
 };
 
 int core_new(const struct core_deps *deps, const struct core_callbacks *callbacks, struct core **out)
@@ -87,7 +84,6 @@ void core_free(struct core *c)
             spec_unref(c->queue.items[i].u.reply.spec); /* The reply was never delivered. */
     effects_fini(&c->queue);
     suspicions_free(c->suspicions);
-    free(c->closed);
     free(c);
 }
 
@@ -376,16 +372,6 @@ static bool reserve_slot(struct core *c, const struct loop_time *t)
     return c->queue.n < c->queue.cap;
 }
 
-/* Remembers a closed session that the registry could not process for lack of memory, so that core_tick reports it. */
-static void queue_closed_session(struct core *c, uint64_t session)
-{
-    uint64_t *closed = array_reserve(c->closed, sizeof(*closed), c->closed_n, &c->closed_cap, 16);
-    if (closed == NULL)
-        return; /* The session's leases will expire normally instead of being shortened. */
-    c->closed = closed;
-    c->closed[c->closed_n++] = session;
-}
-
 void core_event(struct core *c, const struct event *ev, const struct loop_time *t)
 {
     c->has_work = true;
@@ -397,9 +383,7 @@ void core_event(struct core *c, const struct event *ev, const struct loop_time *
             return;
     }
     /* Memory ran out, in this step or for the updates of the replica. */
-    if (ev->type == EVENT_SESSION_CLOSED) {
-        queue_closed_session(c, ev->u.closed.session);
-    } else if (ev->request != 0) {
+    if (ev->request != 0) {
         struct effect reply = {
             .type = EFFECT_REPLY,
             .u.reply = {.request = ev->request, .code = ERR_UNAVAILABLE, .text = "out of memory"},
@@ -499,18 +483,6 @@ void core_probe_done(struct core *c, uint64_t probe, const struct probe_result *
 }
 
 /* ── end of an iteration ── */
-
-/* Reports the closed sessions that core_event had to postpone. Returns false if memory ran out. */
-static bool report_closed_sessions(struct core *c, const struct loop_time *t)
-{
-    while (c->closed_n > 0) {
-        struct event ev = {.type = EVENT_SESSION_CLOSED, .u.closed.session = c->closed[c->closed_n - 1]};
-        if (step_registry(c, &ev, t) != 0)
-            return false;
-        c->closed_n--;
-    }
-    return true;
-}
 
 /* Reports the operations that the store rejected to the registry as failed. If the registry retries one and it is
  * rejected again, it waits for the next iteration. Returns false if memory ran out. */
@@ -626,12 +598,10 @@ void core_begin(struct core *c, const struct loop_time *t)
     c->n_writes = 0; /* Replicated writes do not count towards this iteration's limit. */
 }
 
-/* Passes the accumulated inputs to the registry: closed sessions, rejected store operations and store updates.
+/* Passes the accumulated inputs to the registry: rejected store operations and store updates.
  * Returns true if none remain, and false as soon as a batch limit is reached or memory runs out. */
 static bool process_inputs(struct core *c, const struct loop_time *t)
 {
-    if (!report_closed_sessions(c, t))
-        return false;
     if (!report_all_rejected(c, t))
         return false;
     return process_updates(c, UPDATES_PER_TICK, t);

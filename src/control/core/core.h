@@ -66,7 +66,7 @@ uint64_t core_add_reply_handler(struct core *c, core_reply_fn *fn, void *arg);
  * one of them may pause the registry. The store limits their number. Does nothing in standalone mode. */
 void core_begin(struct core *c, const struct loop_time *t);
 /* Submits an event. core_tick delivers the reply, which is ERR_UNAVAILABLE if memory ran out. An event without a
- * request has no reply and is then lost, except for a closed session, which is retried. */
+ * request has no reply and is then lost. */
 void core_event(struct core *c, const struct event *ev, const struct loop_time *t);
 /* Submits a batch of renewals. This is faster than calling core_event for each. */
 void core_renewals(struct core *c, struct event *renewals, size_t n, const struct loop_time *t);

@@ -191,7 +191,7 @@ void registry_report_hosts(struct registry *r, host_report_fn *report, void *arg
  * gets exactly one EFFECT_REPLY; an invalid request gets an error reply and does not fail the step.
  *
  * Returns 0, or ERR_NOMEM without changes or effects. The caller must then reply to a request itself, and must resubmit
- * EVENT_STORE, EVENT_TIME and EVENT_SESSION_CLOSED later. */
+ * EVENT_STORE and EVENT_TIME later. */
 int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
 /* Prefetches the instances for a batch of renewals that the caller is about to submit. A large registry does not fit in
