@@ -217,10 +217,10 @@ static struct etcd_op op_of(enum etcd_op_type type, const char *name)
     return (struct etcd_op){.type = type, .key = k, .key_len = strlen(k)};
 }
 
-static struct etcd_compare compare(enum etcd_target target, const char *name, int64_t expected)
+static struct etcd_compare compare(const char *name, int64_t expected)
 {
     const char *k = key(name);
-    return (struct etcd_compare){.target = target, .key = k, .key_len = strlen(k), .expected = expected};
+    return (struct etcd_compare){.key = k, .key_len = strlen(k), .expected = expected};
 }
 
 static const struct response *txn(struct response *a, struct etcd_txn t)
@@ -420,23 +420,20 @@ static void comparisons_select_the_branch(void **state)
     struct etcd_op then[] = {put_op("a", "3"), put_op("b", "3")},
                    otherwise[] = {op_of(ETCD_GET, "a"), op_of(ETCD_GET, "none")};
     struct etcd_txn t = {.then = then, .n_then = 2, .otherwise = otherwise, .n_otherwise = 2, .n_compares = 2};
-    struct etcd_compare failing[] = {compare(ETCD_MOD, "a", created), compare(ETCD_MOD, "b", 0)};
+    struct etcd_compare failing[] = {compare("a", created), compare("b", 0)};
     t.compares = failing;
     txn(a, t);
     assert_true(a->code == 0 && !a->succeeded && a->n == 2 && a->header.revision == changed);
     assert_true(a->ops[0].type == ETCD_GET && a->ops[0].has_kv && a->ops[0].kv.mod_revision == changed);
     assert_string_equal(a->ops[0].kv.value, "2");
     assert_true(a->ops[1].type == ETCD_GET && !a->ops[1].has_kv);
-    struct etcd_compare matching[] = {compare(ETCD_MOD, "a", changed), compare(ETCD_CREATE, "b", 0)};
+    struct etcd_compare matching[] = {compare("a", changed), compare("b", 0)};
     t.compares = matching;
     txn(a, t);
     assert_true(a->code == 0 && a->succeeded && a->n == 2 && a->header.revision == changed + 1);
     assert_true(a->ops[0].type == ETCD_PUT && a->ops[1].type == ETCD_PUT && !a->ops[0].has_kv);
     /* Both puts of the transaction share one revision. */
     assert_int_equal(get(a, "b")->kvs[0].mod_revision, changed + 1);
-    matching[0] = compare(ETCD_CREATE, "a", created);
-    matching[1] = compare(ETCD_CREATE, "b", changed + 1);
-    assert_true(txn(a, t)->succeeded);
     free(a);
 }
 
@@ -456,7 +453,7 @@ static void nested_transactions_are_independent(void **state)
 {
     struct response *a = malloc(sizeof(*a));
     int64_t mod = put("b", "theirs");
-    struct etcd_compare compares[] = {compare(ETCD_MOD, "a", 0), compare(ETCD_MOD, "b", mod - 1)};
+    struct etcd_compare compares[] = {compare("a", 0), compare("b", mod - 1)};
     struct etcd_op then[] = {put_op("a", "ours"), put_op("b", "ours")},
                    otherwise[] = {op_of(ETCD_GET, "a"), op_of(ETCD_GET, "b")};
     struct etcd_txn inner[2];
@@ -646,7 +643,7 @@ static void revoked_lease_deletes_its_keys(void **state)
     op.lease = lease;
     int64_t revision = write_one(op);
     assert_int_equal(get(a, "a")->kvs[0].lease, lease);
-    struct etcd_compare is_ours = compare(ETCD_LEASE, "a", lease);
+    struct etcd_compare is_ours = compare("a", revision);
     assert_true(txn(a, (struct etcd_txn){.compares = &is_ours, .n_compares = 1})->succeeded);
     suite.etcd->vtable->keepalive(suite.etcd, lease, CALL_MS, on_lease, begin(a));
     assert_true(await(a)->code == 0 && a->ttl_s == 60 && a->lease == lease);

@@ -27,7 +27,7 @@ bool leader_is_self(const struct membership *m)
 struct etcd_compare leader_compare(const struct membership *m, char key[KEY_MAX])
 {
     size_t len = context_key(m->ctx, KEY_LEADER, "", key);
-    return (struct etcd_compare){ETCD_MOD, key, len, m->leader.key_revision};
+    return (struct etcd_compare){key, len, m->leader.key_revision};
 }
 
 /* Copies the leader's name from its key. Returns false if the key is invalid. */

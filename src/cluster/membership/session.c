@@ -51,7 +51,7 @@ int64_t session_fence(const struct membership *m)
 struct etcd_compare session_compare(const struct membership *m, int64_t fence, char key[KEY_MAX])
 {
     size_t len = context_key(m->ctx, KEY_NODES, m->self->name, key);
-    return (struct etcd_compare){ETCD_MOD, key, len, fence};
+    return (struct etcd_compare){key, len, fence};
 }
 
 void session_advance_fence(struct membership *m, int64_t fence)
@@ -296,7 +296,7 @@ static void write_node_key(struct membership *m)
     node_format_own_key(m, &value);
     size_t copy_len = context_key(m->ctx, KEY_HOLDERS, m->self->name, copy);
     const struct etcd_compare compares[] = {session_compare(m, s->key_revision, key),
-                                            {ETCD_MOD, copy, copy_len, s->copy_revision}};
+                                            {copy, copy_len, s->copy_revision}};
     size_t key_len = compares[0].key_len;
     const char *text = (char *)value.data;
     const struct etcd_op writes[] = {

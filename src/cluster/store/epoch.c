@@ -95,7 +95,7 @@ static void raise_offset(struct cluster_store *s, uint64_t etcd_cluster, int64_t
     }
     char key[KEY_MAX];
     size_t len = context_key(s->ctx, KEY_EPOCH, "", key);
-    const struct etcd_compare compare = {ETCD_MOD, key, len, key_revision};
+    const struct etcd_compare compare = {key, len, key_revision};
     const struct etcd_op put = {
         .type = ETCD_PUT, .key = key, .key_len = len, .value = (char *)s->value.data, .value_len = s->value.len};
     const struct etcd_txn txn = {.compares = &compare, .n_compares = 1, .then = &put, .n_then = 1};

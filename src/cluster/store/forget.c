@@ -69,7 +69,7 @@ static void purge(struct cluster_store *s, const struct node *n)
         ops[i] = (struct etcd_op){.type = ETCD_DELETE, .key = keys[i], .key_len = len};
     }
     size_t node_key_len = context_key(s->ctx, KEY_NODES, n->name, node_key);
-    const struct etcd_compare is_absent = {ETCD_MOD, node_key, node_key_len, 0};
+    const struct etcd_compare is_absent = {node_key, node_key_len, 0};
     const struct etcd_txn txn = {.compares = &is_absent, .n_compares = 1, .then = ops, .n_then = N_KEYS};
     etcd->vtable->txn(etcd, &txn, CALL_MS, on_purged, s);
 }

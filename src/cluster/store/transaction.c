@@ -59,7 +59,7 @@ struct guarded_write {
  * It points to `storage`. */
 static struct etcd_op guard_write(const struct cluster_store *s, const struct write *w, struct guarded_write *storage)
 {
-    storage->compares[0] = (struct etcd_compare){ETCD_MOD, w->key, w->key_len, w->compared};
+    storage->compares[0] = (struct etcd_compare){w->key, w->key_len, w->compared};
     storage->change = (struct etcd_op){.type = w->value != NULL ? ETCD_PUT : ETCD_DELETE,
                                        .key = w->key,
                                        .key_len = w->key_len,
@@ -69,7 +69,7 @@ static struct etcd_op guard_write(const struct cluster_store *s, const struct wr
         (struct etcd_txn){.compares = storage->compares, .n_compares = 1, .then = &storage->change, .n_then = 1};
     if (write_compares_barrier(w)) {
         size_t len = barrier_key(s->ctx, barrier_of(w->path), storage->barrier);
-        storage->compares[1] = (struct etcd_compare){ETCD_MOD, storage->barrier, len, w->barrier_compared};
+        storage->compares[1] = (struct etcd_compare){storage->barrier, len, w->barrier_compared};
         storage->txn.n_compares = 2;
     }
     return (struct etcd_op){.type = ETCD_TXN, .txn = &storage->txn};

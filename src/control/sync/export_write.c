@@ -236,7 +236,7 @@ static void prepare_txn(struct export *x, struct export_key *k, struct export_tx
         out->change.value_len = x->values.len - out->value_offset;
         out->change.lease = x->lease;
     }
-    out->compare = (struct etcd_compare){ETCD_MOD, k->key, k->len, k->mod_revision};
+    out->compare = (struct etcd_compare){k->key, k->len, k->mod_revision};
     out->txn = (struct etcd_txn){.compares = &out->compare,
                                  .n_compares = 1,
                                  .then = &out->change,

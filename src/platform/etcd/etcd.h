@@ -61,13 +61,10 @@ typedef void etcd_range_done(void *arg, int code, const char *reason, const stru
 
 /* ── writing ── */
 
-enum etcd_target { ETCD_MOD, ETCD_CREATE, ETCD_LEASE };
-
 struct etcd_compare { /* A condition. A transaction succeeds only if all of its conditions are true. */
-    enum etcd_target target;
     const char *key;
     size_t key_len;
-    int64_t expected; /* The target must equal this. For ETCD_MOD and ETCD_CREATE, 0 matches an absent key. */
+    int64_t expected; /* The key's mod_revision must equal this; 0 matches an absent key. */
 };
 
 enum etcd_op_type { ETCD_PUT, ETCD_DELETE, ETCD_GET, ETCD_TXN };

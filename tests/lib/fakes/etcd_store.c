@@ -129,7 +129,7 @@ static void record_compares(struct etcd_change *c, const struct txn_path *path)
             const struct etcd_compare *compare = &path->txn->compares[i];
             bool is_same_key =
                 compare->key_len == c->kv.key_len && memcmp(compare->key, c->kv.key, compare->key_len) == 0;
-            c->is_cas |= is_same_key && compare->target != ETCD_LEASE;
+            c->is_cas |= is_same_key;
             c->is_fenced |= !is_same_key;
         }
 }
@@ -161,9 +161,7 @@ static bool compare_succeeds(const struct etcd_store *s, const struct etcd_compa
         kv = &none;
     if (s->skip_compare != NULL && strstr(c->key, s->skip_compare) != NULL)
         return true;
-    return c->expected == (c->target == ETCD_MOD      ? kv->mod_revision
-                           : c->target == ETCD_CREATE ? kv->create_revision
-                                                      : kv->lease);
+    return c->expected == kv->mod_revision;
 }
 
 /* Chooses the branch of the transaction and of each nested one before anything is written, and allocates the results.

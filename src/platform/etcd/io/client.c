@@ -20,7 +20,6 @@
 #include "base/io/timer.h"
 #include "base/log.h"
 #include "base/minmax.h"
-#include "base/text/ascii.h"
 #include "base/text/host_port.h"
 #include "base/text/number.h"
 
@@ -170,30 +169,11 @@ void etcd_endpoint_failed(struct etcd_endpoint *p, const char *reason)
 
 /* ── lifecycle ── */
 
-/* Advances `*text` past "http://" or "https://", if present. Returns ERR_BADARG if the scheme contradicts `has_tls`. */
-static int skip_scheme(const char **text, bool has_tls, struct err *e)
+/* Parses an endpoint such as "etcd-1:2379", "[2001:db8::1]" or "10.0.0.1". */
+static int parse_endpoint(const char *text, struct etcd_endpoint *p, struct err *e)
 {
-    if (ascii_has_prefix(*text, "https://")) {
-        if (!has_tls)
-            return err_set(e, ERR_BADARG, "endpoint %s: uses https://, but TLS is not configured", *text);
-        *text += strlen("https://");
-    } else if (ascii_has_prefix(*text, "http://")) {
-        if (has_tls)
-            return err_set(e, ERR_BADARG, "endpoint %s: uses http://, but TLS is configured", *text);
-        *text += strlen("http://");
-    }
-    return 0;
-}
-
-/* Parses an endpoint such as "https://etcd-1:2379", "[2001:db8::1]" or "10.0.0.1". */
-static int parse_endpoint(const char *text, bool has_tls, struct etcd_endpoint *p, struct err *e)
-{
-    const char *authority = text;
-    int rc = skip_scheme(&authority, has_tls, e);
-    if (rc != 0)
-        return rc;
     struct host_port parts;
-    bool has_host = host_port_split(authority, NULL, &parts) && parts.host[0] != '\0';
+    bool has_host = host_port_split(text, NULL, &parts) && parts.host[0] != '\0';
     bool has_stray_characters = strpbrk(parts.host, parts.has_brackets ? "/ " : "/ :") != NULL;
     p->port = ETCD_PORT;
     bool is_port_valid = parts.port == NULL || number_parse_u16(parts.port, 1, &p->port);
@@ -215,7 +195,7 @@ static int create_endpoints(struct etcd_client *c, const struct etcd_client_opti
     c->n_endpoints = o->n_endpoints;
     for (size_t i = 0; i < o->n_endpoints; i++) {
         c->endpoints[i].client = c;
-        int rc = parse_endpoint(o->endpoints[i], o->tls != NULL, &c->endpoints[i], e);
+        int rc = parse_endpoint(o->endpoints[i], &c->endpoints[i], e);
         if (rc != 0)
             return rc;
     }

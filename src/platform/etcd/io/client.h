@@ -23,7 +23,7 @@
 
 struct etcd_client_options { /* The client borrows `loop` and copies everything else. */
     struct ev_loop *loop;
-    const char *const *endpoints; /* "10.0.0.1:2379", "etcd-1", "[2001:db8::1]", "https://etcd-1:2379" */
+    const char *const *endpoints; /* "10.0.0.1:2379", "etcd-1", "[2001:db8::1]" */
     size_t n_endpoints;
     const struct tls_files *tls; /* NULL disables TLS. */
     const char *server_name;     /* Name expected in server certificates; NULL uses the endpoint's host. */

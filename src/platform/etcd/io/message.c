@@ -14,7 +14,7 @@
 
 #define REQUEST_MAX (64 << 20)
 
-enum { COMPARE_CREATE = 1, COMPARE_MOD = 2, COMPARE_LEASE = 4 }; /* Values of etcd's enum CompareTarget. */
+enum { COMPARE_MOD = 2 }; /* A value of etcd's enum CompareTarget. */
 enum { EVENT_DELETE = 1 };
 
 /* ── memory ── */
@@ -103,23 +103,9 @@ int etcd_encode_range(struct arena *arena, const struct etcd_range *r, struct et
 static void fill_compare(Pb__Compare *m, const struct etcd_compare *c)
 {
     m->key = bytes_of(c->key, c->key_len);
-    switch (c->target) {
-    case ETCD_MOD:
-        m->target = COMPARE_MOD;
-        m->target_union_case = PB__COMPARE__TARGET_UNION_MOD_REVISION;
-        m->mod_revision = c->expected;
-        break;
-    case ETCD_CREATE:
-        m->target = COMPARE_CREATE;
-        m->target_union_case = PB__COMPARE__TARGET_UNION_CREATE_REVISION;
-        m->create_revision = c->expected;
-        break;
-    case ETCD_LEASE:
-        m->target = COMPARE_LEASE;
-        m->target_union_case = PB__COMPARE__TARGET_UNION_LEASE;
-        m->lease = c->expected;
-        break;
-    }
+    m->target = COMPARE_MOD;
+    m->target_union_case = PB__COMPARE__TARGET_UNION_MOD_REVISION;
+    m->mod_revision = c->expected;
 }
 
 static int make_txn(struct arena *arena, const struct etcd_txn *t, unsigned depth, Pb__TxnRequest **out);

@@ -63,7 +63,7 @@ static void await(const struct call_result *a)
 
 static void endpoint_syntax_is_validated(void **state)
 {
-    static const char *const valid[] = {"10.0.0.1:2379", "etcd-1", "http://etcd-1.example.org:2379", "[2001:db8::1]",
+    static const char *const valid[] = {"10.0.0.1:2379", "etcd-1", "etcd-1.example.org:2379", "[2001:db8::1]",
                                         "[::1]:1"};
     static const char *const invalid[] = {"",      "etcd-1:0",  "etcd-1:65536", "etcd-1:x",     "etcd-1:2379/v3", "::1",
                                           ":2379", "[::1]2379", "a b",          "ftp://etcd-1", "https://etcd-1"};
@@ -77,24 +77,22 @@ static void endpoint_syntax_is_validated(void **state)
     for (size_t i = 0; i < sizeof(invalid) / sizeof(invalid[0]); i++)
         if (open_client(invalid[i], NULL, &client, &e) != ERR_BADARG || strstr(e.text, invalid[i]) == NULL)
             fail_msg("\"%s\" is taken", invalid[i]);
-    assert_int_equal(open_client("http://etcd-1", &(struct tls_files){.is_insecure = true}, &client, &e), ERR_BADARG);
     struct etcd_client_options none = {.loop = loop};
     assert_int_equal(etcd_client_new(&none, &client, &e), ERR_BADARG);
 }
 
-static void expect_endpoint(const char *given, const struct tls_files *tls, const char *expected)
+static void expect_endpoint(const char *given, const char *expected)
 {
     struct etcd *client;
-    assert_int_equal(open_client(given, tls, &client, NULL), 0);
+    assert_int_equal(open_client(given, NULL, &client, NULL), 0);
     assert_string_equal(((struct etcd_client *)client)->endpoints[0].text, expected);
     etcd_client_free(client);
 }
 
 static void endpoint_is_named_by_host_and_port(void **state)
 {
-    expect_endpoint("etcd-1", NULL, "etcd-1:2379");
-    expect_endpoint("http://[2001:db8::1]:1", NULL, "[2001:db8::1]:1");
-    expect_endpoint("https://etcd-1:1", &(struct tls_files){.is_insecure = true}, "etcd-1:1");
+    expect_endpoint("etcd-1", "etcd-1:2379");
+    expect_endpoint("[2001:db8::1]:1", "[2001:db8::1]:1");
 }
 
 /* Makes the first member fail while it is in use, long after it last had a leader. */
