@@ -88,8 +88,7 @@ static void emit_domains(const void *config, struct metric_sink *sink)
     const struct config *c = config;
     for (size_t i = 0; i < c->dns.n_domains; i++) {
         char name[DNS_NAME_TEXT_MAX];
-        dns_name_text(c->dns.domains[i].wire, name);
-        metric_field(sink, LOG_NUM(i), "%.*s", (int)strlen(name) - 1, name); /* without the trailing dot */
+        metric_field(sink, LOG_NUM(i), "%s", dns_name_text_undotted(c->dns.domains[i].wire, name));
     }
 }
 

@@ -108,6 +108,13 @@ char *dns_name_text(const uint8_t *wire, char out[DNS_NAME_TEXT_MAX])
     return out;
 }
 
+char *dns_name_text_undotted(const uint8_t *wire, char out[DNS_NAME_TEXT_MAX])
+{
+    dns_name_text(wire, out);
+    out[strlen(out) - 1] = '\0';
+    return out;
+}
+
 size_t dns_name_len(const uint8_t *wire, size_t cap)
 {
     size_t len = 0;

@@ -24,6 +24,7 @@ int dns_name_parse(const char *text, struct dns_name *out, struct err *e) MUST_C
 #define DNS_NAME_TEXT_MAX 1025
 /* Formats a valid wire-format name as "a.b.c.", with zone file escapes. The root is ".". Returns `out`. */
 char *dns_name_text(const uint8_t *wire, char out[DNS_NAME_TEXT_MAX]);
+char *dns_name_text_undotted(const uint8_t *wire, char out[DNS_NAME_TEXT_MAX]); /* The same without the final dot. */
 /* Returns the length of the wire-format name at `wire`, or 0 if it is compressed, too long, or exceeds `cap` bytes. */
 size_t dns_name_len(const uint8_t *wire, size_t cap);
 /* Prepends a label of 1 to 63 raw bytes. Returns ERR_SPACE and leaves `name` unchanged if it would exceed 255 bytes. */

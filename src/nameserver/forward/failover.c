@@ -48,14 +48,6 @@ static bool has_next(const struct forward_failover *failover)
     return failover->n_tried < FAILOVER_MAX && failover->targets.clusters[failover->n_tried] != 0;
 }
 
-/* Formats the route's domain without the final dot, such as "dc2.service.local". */
-static char *domain_text(const struct forward_route *route, char out[DNS_NAME_TEXT_MAX])
-{
-    dns_name_text(route->domain.wire, out);
-    out[strlen(out) - 1] = '\0';
-    return out;
-}
-
 struct failover_ede { /* An Extended DNS Error option in wire format. */
     size_t len;
     uint8_t bytes[REASON_MAX];
@@ -152,7 +144,8 @@ static size_t respond_no_instances(struct forward *f, const struct forward_waite
         const struct forward_route *route = cluster_route(f, failover, i);
         bool is_unanswered = (failover->unanswered >> i & 1) != 0;
         if (route != NULL)
-            reason_add(&reason, " ", domain_text(route, name), is_unanswered ? " (no response)" : "");
+            reason_add(&reason, " ", dns_name_text_undotted(route->domain.wire, name),
+                       is_unanswered ? " (no response)" : "");
     }
     size_t len = respond_without_failover(f, w, &failover->query);
     if (len > 0 && is_unfounded_denial(failover, f->copy, len))
@@ -217,7 +210,7 @@ size_t forward_failover_result(struct forward *f, const struct forward_waiter *w
     struct failover_ede reason;
     char name[DNS_NAME_TEXT_MAX];
     reason_begin(&reason, "no local instance: failover to ");
-    reason_add(&reason, "", domain_text(route, name), "");
+    reason_add(&reason, "", dns_name_text_undotted(route->domain.wire, name), "");
     size_t response_len;
     if (has_answers) {
         response_len = respond_remote(f, w, route, &reason, packet, len);

@@ -23,8 +23,7 @@ static void emit_domains(const void *values, struct metric_sink *sink)
         char name[DNS_NAME_TEXT_MAX];
         if (route->domain.len == 1)
             continue;
-        dns_name_text(route->domain.wire, name);
-        metric_field(sink, LOG_NUM(n), "%.*s", (int)strlen(name) - 1, name); /* without the trailing dot */
+        metric_field(sink, LOG_NUM(n), "%s", dns_name_text_undotted(route->domain.wire, name));
         n++;
     }
 }

@@ -131,10 +131,7 @@ static bool infer_own_address(const struct publisher *p, const char *service, co
 /* Returns the region attribute of a registered instance, or NULL if it has none or is unknown. */
 static const char *registered_region(const struct publisher *p, const char *service, const char *id)
 {
-    const struct service *s = registry_service(p->registry, service);
-    if (s == NULL)
-        return NULL;
-    const struct instance *i = registry_instance(s, id);
+    const struct instance *i = registry_find(p->registry, service, id);
     if (i == NULL)
         return NULL;
     return attribute_text(i->spec, ATTRIBUTE_REGION);

@@ -126,8 +126,7 @@ static bool add_set(struct search *s, const struct address_set *set)
 static bool search_external(struct search *s, const struct dns_name *name)
 {
     char text[DNS_NAME_TEXT_MAX];
-    dns_name_text(name->wire, text);
-    text[strlen(text) - 1] = '\0'; /* The final dot. */
+    dns_name_text_undotted(name->wire, text);
     if (!host_name_is_valid(text)) /* The target of a CNAME record may be any name. */
         return fail(s, NO_RECORDS);
     const struct host_addresses *addresses;

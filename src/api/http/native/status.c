@@ -166,8 +166,7 @@ static void write_domains(struct writer *w, const struct publisher *p)
     char text[DNS_NAME_TEXT_MAX];
     writer_open_array(w, "domains");
     for (size_t i = 0; (domain = publish_domain_at(p, i)) != NULL; i++) {
-        dns_name_text(domain->wire, text);
-        text[strlen(text) - 1] = '\0'; /* remove the trailing dot */
+        dns_name_text_undotted(domain->wire, text);
         writer_text(w, NULL, text);
     }
     writer_close_array(w);

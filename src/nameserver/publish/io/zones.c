@@ -36,8 +36,7 @@ static void relative_text(const struct dns_name *owner, const struct dns_name *a
     size_t len = (size_t)owner->len - apex->len;
     memcpy(wire, owner->wire, len);
     wire[len] = 0;
-    dns_name_text(wire, out);
-    out[strlen(out) - 1] = '\0';
+    dns_name_text_undotted(wire, out);
 }
 
 /* Adds each owner name of the zone, except the apex, to the names that services cannot have. Returns 0 or ERR_NOMEM. */
@@ -58,8 +57,7 @@ static int reserve_zone(struct zones *n, const struct zone *z)
 static int reserve_suffix(struct zones *n, const struct dns_name *apex)
 {
     char suffix[1 + DNS_NAME_TEXT_MAX] = ".";
-    dns_name_text(apex->wire, suffix + 1);
-    suffix[strlen(suffix) - 1] = '\0';
+    dns_name_text_undotted(apex->wire, suffix + 1);
     return reserve(n, suffix);
 }
 
