@@ -71,12 +71,15 @@ void copies_update_feature_level(struct membership *m)
         }
     }
     m->node_list.feature_level = level;
-    if (oldest != NULL && !m->has_older_node)
+    const struct key_copy *named = find_copy(m, m->older_node);
+    if (named != NULL && named->feature_level < FEATURE_LEVEL_OWN)
+        return;
+    if (oldest != NULL)
         context_log(m->ctx, LOG_LEVEL_WARN, "features_limited", oldest,
                     "some features stay off until all nodes of older releases are upgraded or forgotten");
-    if (oldest == NULL && m->has_older_node)
+    else if (m->older_node[0] != '\0')
         context_log(m->ctx, LOG_LEVEL_INFO, "features_enabled", "", "no node runs an older release any more");
-    m->has_older_node = oldest != NULL;
+    CSTR_COPY(m->older_node, cstr_or_empty(oldest));
 }
 
 const char *copy_token(const struct membership *m, const char *name)

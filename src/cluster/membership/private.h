@@ -5,6 +5,7 @@
 #include "base/buf.h"
 #include "cluster/fields.h"
 #include "cluster/membership/membership.h"
+#include "model/spec/spec.h"
 
 #define PING_MS         1000 /* Timeout of a ping to another node. */
 #define SETTLE_SESSIONS 5    /* Session durations that checks get to recover after an isolation. */
@@ -96,10 +97,10 @@ struct membership {
     struct map copies;    /* Of struct key_copy. */
     uint64_t n_processes; /* See membership_process_count. */
     struct node_list node_list;
-    bool is_list_dirty;    /* The version or revision of node_list must be raised. */
-    bool is_level_current; /* node_list.feature_level reflects the copies. */
-    bool has_older_node;   /* The log has named a node with a lower feature level. */
-    bool is_key_outdated;  /* The node key does not announce ctx->skew_ms, reads_consul or ns_offer yet. */
+    bool is_list_dirty;                 /* The version or revision of node_list must be raised. */
+    bool is_level_current;              /* node_list.feature_level reflects the copies. */
+    char older_node[NODE_NAME_MAX + 1]; /* The node that the log has named for its lower feature level, or "". */
+    bool is_key_outdated;               /* The node key does not announce ctx->skew_ms, reads_consul or ns_offer yet. */
     bool reads_consul;
     char ns_offer[NS_OFFER_MAX];
 
