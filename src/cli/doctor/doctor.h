@@ -29,6 +29,7 @@
 #define DOCTOR_FILE_MAX   65536
 
 #define LOCAL_RESOLVER     "127.0.0.80"
+#define RESOLVER_CONFIG    ROLLCALL_CONFIG_DIR "/resolver/rollcalld.conf"
 #define RESOLVER_ADDRESSES ROLLCALL_CONFIG_DIR "/resolver/name-servers" /* exists after `rollcall resolver enable` */
 
 #define RESOLVED_STUB "127.0.0.53"

@@ -264,12 +264,7 @@ void doctor_lookup(struct doctor *d)
     }
     query_server(d, &expected, reason);
     if (expected.len <= strlen("\n")) {
-        int len = relative_name_len(d);
-        bool is_service = memchr(d->service, '.', (size_t)len) == NULL; /* not a tag or remote cluster name */
-        if (is_service)
-            buf_printf(&d->advice, "# Then: rollcall ls %.*s\n", len, d->service);
-        else
-            buf_puts(&d->advice, "# Then: rollcall ls\n");
+        buf_printf(&d->advice, "# Then: rollcall explain %s\n", d->service);
         doctor_report(d, DOCTOR_ERROR, "rollcalld has no address for %s: %s", d->service, reason);
     } else {
         add_served(d, &expected);

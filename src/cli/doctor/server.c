@@ -1,10 +1,12 @@
 /* Checks of the server side of a lookup: rollcalld, its upstreams and etcd. */
 #include "cli/doctor/doctor.h"
 
+#include <ldns/ldns.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <unistd.h>
 
 #include "base/array.h"
 #include "base/minmax.h"
@@ -277,6 +279,19 @@ static void check_port(struct doctor *d)
                   "another name server is using 127.0.0.1 port 53, so rollcalld cannot listen there");
 }
 
+/* Returns true if the host has the local resolver, and that reaches none of its servers. It is a rollcalld too, so it
+ * would pass for one of them. */
+static bool has_resolver_without_servers(const struct doctor *d)
+{
+    const struct dns_query q = {.address = LOCAL_RESOLVER, .name = d->domain, .type = DNS_SOA};
+    struct dns_response r;
+    if (!doctor_can_access(d, RESOLVER_CONFIG, F_OK) || doctor_query(d, q, &r, NULL) != 0)
+        return false;
+    bool is_unanswered = r.ede == EDE_STALE || ldns_pkt_get_rcode(r.packet) == LDNS_RCODE_SERVFAIL;
+    dns_response_fini(&r);
+    return is_unanswered;
+}
+
 /* Reports that INFO could not be fetched. After a connection failure, looks for a name server with which the other
  * checks can continue. If there is one, it becomes d->address and the finding is a warning instead of an error. */
 static void report_unreachable(struct doctor *d, const struct err *e)
@@ -284,6 +299,11 @@ static void report_unreachable(struct doctor *d, const struct err *e)
     if (e->code != ERR_IO) {
         buf_printf(&d->advice, "Use --token-file FILE to authenticate, or --dns ADDRESS to check only DNS.\n");
         doctor_report(d, DOCTOR_ERROR, "%s", e->text);
+    } else if (has_resolver_without_servers(d)) {
+        buf_puts(&d->advice, "On each server, run: systemctl start rollcalld || journalctl -u rollcalld -n 20\n"
+                             "If rollcalld is running there, check the network and the firewalls.\n");
+        doctor_report(d, DOCTOR_ERROR,
+                      "%s; the local resolver reaches no server either, and repeats its last responses", e->text);
     } else if (find_by_dns(d, false)) {
         buf_printf(&d->advice,
                    "If this host registers services, specify the server's registration address with -s ADDRESS.\n");

@@ -250,12 +250,12 @@ def test_etcd_outage_is_reported(cluster, server, root):
 # ── the lookup ──
 
 
-@pytest.mark.parametrize("name, command", [("nobody", "rollcall ls nobody"), ("v2.nobody", "rollcall ls")])
-def test_unknown_service_is_an_error(host, name, command):
+@pytest.mark.parametrize("name", ["nobody", "v2.nobody"])
+def test_unknown_service_is_an_error(host, name):
     host.write("resolv.conf", RESOLV)
     status, found = host.doctor(name)
     assert status == 1
-    assert found[-1] == {"check": "lookup", "state": "error", "command": command,
+    assert found[-1] == {"check": "lookup", "state": "error", "command": f"rollcall explain {name}.service.local",
                          "message": f"rollcalld has no address for {name}.service.local: NXDOMAIN"}
 
 

@@ -1,6 +1,9 @@
 """The local resolver of an application host gives the answers that the servers would give, and outlasts them."""
 
 import collections
+import json
+import os
+import pathlib
 import signal
 
 import pytest
@@ -8,6 +11,7 @@ import pytest
 from forwarding_host import UPSTREAM, host_with_upstream
 from hosts import NETWORK
 from local_resolver import LocalResolver
+from tools import built_in_path
 from upstream import ADDRESS, Upstream
 
 SERVERS = [f"{NETWORK}{n}" for n in (11, 12, 13)]
@@ -71,3 +75,23 @@ def test_names_resolve_while_the_servers_freeze(site):
         for s in servers:
             s.signal(signal.SIGCONT)
     assert len(upstream.queries) == 3 and all(s.call("INFO", "forward")["forward_queries"] == 0 for s in servers)
+
+
+@pytest.mark.parametrize("has_run_before", [False, True], ids=["nothing stored", "a stored response"])
+def test_doctor_does_not_take_the_resolver_for_a_server(site, tmp_path, has_run_before):
+    servers, local, _ = site
+    root = tmp_path / "root"
+    config = pathlib.Path(f"{root}{built_in_path(os.environ['ROLLCALL'], '/resolver/rollcalld.conf')}")
+    for path, text in (config, ""), (root / "etc/resolv.conf", (tmp_path / "resolv.conf").read_text()):
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+
+    def first_finding():
+        return json.loads(local.cli("-s", "127.0.0.1:1", "doctor", "--json", "--root", root, check=False).stdout)[0]
+
+    if has_run_before:
+        assert first_finding()["state"] == "warning"  # A host may use only the servers' DNS.
+    for s in servers:
+        s.stop()
+    finding = first_finding()
+    assert finding["state"] == "error" and "systemctl start rollcalld" in json.dumps(finding)
