@@ -20,11 +20,11 @@ member_responds() { etcd_at "$1" --command-timeout 2s endpoint status >/dev/null
 member_commits() { etcd_at "$1" --command-timeout 2s get health >/dev/null; }
 
 # Sets `voter` to a server that is part of a quorum. etcdctl would also send requests to learners and to members that
-# have been cut off or removed.
+# have been cut off or removed. Each server is asked twice, because the first request may meet an election.
 voter=''
-find_voter() {
+has_quorum() {
     local each
-    for each in "${servers[@]}"; do
+    for each in "${servers[@]}" "${servers[@]}"; do
         if member_commits "$each" 2>/dev/null; then
             voter=$each
             return
@@ -32,8 +32,6 @@ find_voter() {
     done
     return 1
 }
-
-has_quorum() { find_voter || find_voter; } # The first attempt may meet an election.
 
 need_quorum() {
     has_quorum && return

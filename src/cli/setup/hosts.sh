@@ -416,7 +416,7 @@ command_refresh() {
 # apply_renewal FUNCTION: the function installs the credentials. If certificates have expired, the quorum returns only
 # when most servers have been renewed, so its absence is an error only if this renewal has caused it.
 apply_renewal() {
-    if [ "$role" = host ] || find_voter; then
+    if [ "$role" = host ] || has_quorum; then
         "$1"
         apply_all
         return
@@ -428,7 +428,7 @@ apply_renewal() {
     else
         systemctl --no-block restart rollcalld # A node that is still waiting for etcd cannot be reloaded.
     fi
-    if (retry 10 "reach etcd" find_voter) 2>/dev/null; then
+    if (retry 10 "reach etcd" has_quorum) 2>/dev/null; then
         apply_all
     else
         say "  There is no etcd quorum yet. If the certificates of other servers have expired, renew those too."
@@ -662,7 +662,7 @@ plan_departure() {
     [ -e "$state/admin.token" ] && [ -e "$state/node.pem" ] && [ -e "$state/ca.pem" ] || return 0
     ! is_rejected as_admin || return 0
     if [ -n "$(other_servers)" ] || member_responds "$address"; then
-        find_voter || fail "cannot reach an etcd quorum; add --force to clean up this host anyway"
+        has_quorum || fail "cannot reach an etcd quorum; add --force to clean up this host anyway"
         load_servers_from_etcd
     fi
     if [ "${servers[*]}" = "$address" ]; then
@@ -692,7 +692,7 @@ remove_state() {
 
 # This host's own list may be a minute behind etcd's.
 current_other_servers() (
-    if find_voter; then
+    if has_quorum; then
         load_servers_from_etcd
     fi
     other_servers
@@ -711,7 +711,7 @@ First finish with rollcall cluster ca switch and retire, or else start again wit
         confirm "This host has the CA key. Unless another server has it too, first pass it on with:
     rollcall cluster renew --with-ca-key NAME | ssh NAME sudo rollcall cluster join"
     fi
-    if [ "$role" != server ] || { [ -n "$is_forced" ] && ! find_voter; }; then
+    if [ "$role" != server ] || { [ -n "$is_forced" ] && ! has_quorum; }; then
         advice=" Unless you have done so, run on a server: rollcall cluster remove $name"
     else
         plan_departure

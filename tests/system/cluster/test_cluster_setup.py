@@ -233,6 +233,17 @@ def test_expired_certificates_are_renewed_without_a_quorum(boot):
     wait_until(lambda: app.resolve(c, "web") == node.resolve(node, "web") == [app.address])
 
 
+def test_a_renewal_does_not_take_an_election_for_a_lost_quorum(boot):
+    [a] = boot("a")
+    create_servers(a)
+    # The first request meets an election, and the renewal then costs the quorum for 12 s.
+    a.run(f"mkdir /run/bin; cat >/run/bin/etcdctl; chmod +x /run/bin/etcdctl; touch -d '1 hour ago' {a.state}/node.pem",
+          f"""#!/bin/sh
+          ! mkdir /run/election && [ -z "$(find {a.state}/node.pem -newermt '12 seconds ago')" ] &&
+              exec {tools.find("etcdctl")} "$@" """)
+    assert "no etcd quorum yet" not in a.run("PATH=/run/bin:$PATH rollcall cluster renew").stderr
+
+
 def test_remove_revokes_before_it_deregisters(boot):
     a, app = boot("a", "app")
     create_servers(a)
