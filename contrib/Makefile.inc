@@ -22,7 +22,7 @@ EXTRA_DIST += \
 	tests/install
 
 # The parts are joined in this order, so that the installed script needs no other file.
-cluster_parts = \
+setup_parts = \
 	$(srcdir)/src/cli/setup/base.sh \
 	$(srcdir)/src/cli/setup/certificates.sh \
 	$(srcdir)/src/cli/setup/invitation.sh \
@@ -36,22 +36,13 @@ cluster_parts = \
 	$(srcdir)/src/cli/setup/init.sh \
 	$(srcdir)/src/cli/setup/hosts.sh \
 	$(srcdir)/src/cli/setup/main.sh
-resolver_parts = \
-	$(srcdir)/src/cli/setup/base.sh \
-	$(srcdir)/src/cli/setup/local_resolver.sh \
-	$(srcdir)/src/cli/setup/resolver.sh \
-	$(srcdir)/src/cli/setup/resolver_old.sh \
-	$(srcdir)/src/cli/setup/resolver_main.sh
 EXTRA_DIST += src/cli/setup
 bin_SCRIPTS = rollcall-cluster rollcall-resolver
 CLEANFILES += $(bin_SCRIPTS)
 fill_paths = sed -e 's|@bindir[@]|$(bindir)|g' -e 's|@sbindir[@]|$(sbindir)|g' -e 's|@sysconfdir[@]|$(sysconfdir)|g' \
 	-e 's|@pkglibexecdir[@]|$(pkglibexecdir)|g'
-join_parts = $(fill_paths) -e '/^. shellcheck shell=/d'
-rollcall-cluster: $(cluster_parts) Makefile
-	$(AM_V_GEN)$(join_parts) $(cluster_parts) > $@.new && chmod +x $@.new && mv $@.new $@
-rollcall-resolver: $(resolver_parts) Makefile
-	$(AM_V_GEN)$(join_parts) $(resolver_parts) > $@.new && chmod +x $@.new && mv $@.new $@
+$(bin_SCRIPTS): $(setup_parts) Makefile
+	$(AM_V_GEN)$(fill_paths) $(setup_parts) > $@.new && chmod +x $@.new && mv $@.new $@
 
 # These targets need root and a Debian mirror. The scripts list their variables.
 .PHONY: check-packages check-cluster check-resolver check-container check-arm64 check-oldest

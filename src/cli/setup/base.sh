@@ -1,9 +1,8 @@
 #!/bin/bash
 # rollcall-cluster(8) sets up a cluster, and rollcall-resolver(8) a host's resolver. See docs/design/setup.md.
 #
-# The build joins files of src/cli/setup into each script, from base.sh to its main part. This part has the paths, the
-# output, and the record of what this host is. Secrets travel only through files, pipes and shell builtins.
-# shellcheck disable=SC2034,SC2154 # The parts share variables.
+# The build joins the files of src/cli/setup, from base.sh to main.sh, into one script with both names. This part has
+# the paths, the output, and the record of what this host is. Secrets travel only through files, pipes and builtins.
 set -euo pipefail
 shopt -s inherit_errexit nullglob
 export LC_ALL=C
@@ -18,8 +17,9 @@ bin=$(dirname "$(readlink -f "$0")")
 PATH=$bin:$PATH:@sbindir@
 unset "${!ROLLCALLD_OPT_@}" "${!ETCDCTL_@}"
 
-program=${0##*/}
-program=${program/-/ }
+subject=cluster
+[[ ${0##*/} != *resolver* ]] || subject=resolver
+program="rollcall $subject"
 registry_port=5380 https_port=8501 client_port=2379 peer_port=2380
 generated='# Written by rollcall cluster, which overwrites any change.'
 

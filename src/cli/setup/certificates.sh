@@ -1,5 +1,4 @@
 # The cluster's CA and certificates. A key and its certificate share one file, so that they are replaced together.
-# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
 
 ca_key=$state/ca-key.pem           # the CA that signs
 next_ca_key=$state/ca-key.next.pem # the CA that `ca add` has created

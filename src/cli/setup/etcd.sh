@@ -1,5 +1,4 @@
 # This host's etcd member, and the membership of etcd.
-# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
 
 etcd_data=/var/lib/etcd/rollcall
 etcd_environment=$state/etcd.env
@@ -49,12 +48,11 @@ list_members() {
     }'
 }
 
-# Sets member_id, member_address, member_kind and member_name for the member with that name or address, or empties them.
-find_member() {
+# Sets member_id and member_kind for the member at the address, or empties them.
+find_member() { # ADDRESS
     local members
     members=$(list_members)
-    read -r member_id member_address member_kind member_name \
-        <<<"$(awk -v key="$1" '$2 "" == key || $4 "" == key' <<<"$members")"
+    read -r member_id _ member_kind _ <<<"$(awk -v address="$1" '$2 "" == address' <<<"$members")"
 }
 
 load_servers_from_etcd() {
@@ -169,7 +167,7 @@ found_etcd() {
 # ── membership ──
 
 # etcd refuses changes for five seconds after a member has connected, and while they would endanger the quorum.
-remove_member() { # NAME or ADDRESS
+remove_member() { # ADDRESS
     find_member "$1"
     [ -z "$member_id" ] || retry 30 "remove the etcd member $1" try_remove_member "$member_id"
 }

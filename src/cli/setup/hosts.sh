@@ -1,5 +1,4 @@
 # The commands that add, renew and remove hosts.
-# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
 
 fail_to_list() { # WHAT
     fail "cannot list the $1. If this server's token was revoked, invite the server again from another one"

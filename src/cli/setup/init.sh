@@ -1,5 +1,4 @@
 # init and restore: the commands that start a cluster of one server.
-# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
 
 partial_copy=$state/partial-copy # exists while etcd has a copy of the standalone server that no node uses yet
 

@@ -6,7 +6,6 @@
 #     sha256 SUM                of the lines above; it detects a transfer that was cut short, but not a forgery
 #
 # Errors do not quote the input, which contains secrets.
-# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
 
 invitation_header='rollcall-invitation 1'
 invitation_max=65536

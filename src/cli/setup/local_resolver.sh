@@ -1,5 +1,4 @@
 # Runs the local resolver, and the relay that stands in for it. resolver.sh points the host at them.
-# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
 
 resolver_dir=$etc/resolver
 resolver_config=$resolver_dir/rollcalld.conf

@@ -1,7 +1,6 @@
-# The command line.
-# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
+# The command lines of both programs.
 
-print_help() {
+print_cluster_help() {
     cat <<END
 usage: rollcall cluster COMMAND [OPTIONS]
 
@@ -46,25 +45,54 @@ See rollcall-cluster(8).
 END
 }
 
-declare -A options_of=(
-    [init]='--days --resolver --verify --server --token-file'
-    [invite]='--server --node --host --write --read --with-ca-key --days'
-    [join]='--force --resolver --verify --server --token-file'
-    [leave]='--force'
-    [remove]='--force --purge'
-    [replace]='--write --read --with-ca-key --days'
-    [renew]='--with-ca-key --days'
-    [ca]='--force'
-    [restore]=' '
-    [refresh]='--resolver --verify'
-    [list]='--json'
-    [etcdctl]=' '
-)
+print_resolver_help() {
+    cat <<END
+usage: rollcall resolver COMMAND [OPTIONS]
+
+resolver: let this host's programs resolve service names. Run it as root.
+
+  enable                        start a local resolver, and let programs and containers use it; undone if that fails
+  disable                       return to the host's own name servers
+
+options:
+  -n, --dry-run                 print the steps without changing anything
+      --verify NAME             enable: a name that must still resolve; repeatable
+  -s, --server ADDRESS          enable, outside a cluster: the servers (default: those of client.conf)
+      --token-file FILE         enable, outside a cluster: a token for them
+  -h, --help                    show this help
+
+example:
+  sudo rollcall resolver enable --verify intranet.corp.example
+
+See rollcall-resolver(8).
+END
+}
 
 command='' operands=() given_options=() client_options=() verified_names=()
 is_dry_run='' is_confirmed='' is_forced='' is_json='' with_ca_key='' with_purge='' with_resolver=''
 invited='' invited_role='' write_scope='' read_scope=''
 target='' target_address=- # the host that the command is about
+
+# The commands, and the options that each accepts besides --dry-run and --yes.
+if [ "$subject" = resolver ]; then
+    with_resolver=yes
+    declare -A options_of=([enable]='--verify --server --token-file' [disable]='--server --token-file')
+else
+    declare -A options_of=(
+        [init]='--days --resolver --verify --server --token-file'
+        [invite]='--server --node --host --write --read --with-ca-key --days'
+        [join]='--force --resolver --verify --server --token-file'
+        [leave]='--force'
+        [remove]='--force --purge'
+        [replace]='--write --read --with-ca-key --days'
+        [renew]='--with-ca-key --days'
+        [ca]='--force'
+        [restore]=' '
+        [refresh]='--resolver --verify'
+        [list]='--json'
+        [etcdctl]=' '
+    )
+fi
 
 parse_name() {
     if [[ ! $1 =~ ^$name_pattern$ ]]; then
@@ -125,7 +153,7 @@ read_arguments() {
         case $1 in
         --?*=*) set -- '' "${1%%=*}" "${1#*=}" "${@:2}" ;;
         -s) set -- '' --server "${@:2}" ;;
-        -h | --help) print_help && exit ;;
+        -h | --help) "print_${subject}_help" && exit ;;
         --version) exec rollcall --version ;;
         -n | --dry-run) is_dry_run=yes ;;
         -y | --yes) is_confirmed=yes ;;
@@ -135,7 +163,7 @@ read_arguments() {
         --resolver) with_resolver=yes given_options+=("$1") ;;
         --with-ca-key) with_ca_key=yes given_options+=("$1") ;;
         --server | --node | --host | --write | --read | --days | --verify | --token-file)
-            [ $# -ge 2 ] || usage_error "$1 needs a value"
+            [[ ${2:-} == [!-]* ]] || usage_error "$1 needs a value"
             given_options+=("$1")
             read_option_with_value "$1" "$2"
             shift

@@ -2,7 +2,6 @@
 #
 # Clients do not agree on the order of name servers, so resolv.conf may list none that would deny service names. The
 # host's own become marked comments there, which the local resolver follows and `disable` restores.
-# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
 
 resolv_conf=/etc/resolv.conf
 resolver_owner=$resolver_dir/owner # exists from the first change until the last is undone
@@ -411,4 +410,30 @@ refresh_resolver() {
             when_plan_changed update_old_block
         fi
     fi
+}
+
+command_enable() {
+    check_operands 0 0
+    begin
+    if has_identity; then
+        [ ${#client_options[@]} -eq 0 ] || usage_error "${client_options[0]} does not apply to a host of a cluster"
+        load_identity
+    else
+        load_servers_from_client
+    fi
+    check_resolver_options
+    step "point the resolver at rollcall, and verify it" enable_resolver
+    conclude "Names in ${resolver_domains[0]:-} now resolve through ${name_servers[0]:-}."
+    ! has_container_engine || conclude "Restart any containers that were started before it was first enabled."
+}
+
+command_disable() {
+    check_operands 0 0
+    if ! is_resolver_enabled; then
+        say "The resolver is not enabled."
+        return
+    fi
+    begin_without_systemd
+    step "restore the resolver" disable_resolver
+    ! is_active "$relay_unit" || conclude "Running containers keep their DNS through $relay_unit, until the next boot."
 }

@@ -1,6 +1,5 @@
 # The resolver as earlier releases set it up. An upgrade must not change how a host resolves, so their lists of name
 # servers follow the cluster until `resolver enable` or `disable`.
-# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
 
 # ── release 1.1, which put a block with two servers before the host's own ──
 

@@ -1,6 +1,5 @@
 # The generated configuration of the node, the clients and the agent. Each apply_ function writes its files, and
 # restarts or reloads only what they affect.
-# shellcheck shell=bash disable=SC2034,SC2154 # The parts share variables.
 
 main_config=$etc/rollcalld.conf
 node_config=$etc/conf.d/cluster.conf
@@ -31,12 +30,12 @@ server_state_dir() { setting server state_dir /var/lib/rollcall; }
 
 # Refuses to override a setting that the operator has chosen.
 check_settings() {
-    local pair found=''
+    local pair conflicts=''
     for pair in registry.tls_{cert,key,ca,mode} etcd.{endpoints,prefix,node,address,tls,user,{ca,cert,key}_file}; do
-        [ -z "$(setting "${pair%.*}" "${pair#*.}")" ] || found+="${found:+, }[${pair%.*}] ${pair#*.}"
+        [ -z "$(setting "${pair%.*}" "${pair#*.}")" ] || conflicts+="${conflicts:+, }[${pair%.*}] ${pair#*.}"
     done
-    if [ -n "$found" ]; then
-        fail "the cluster sets $found itself; remove those lines from $main_config or $etc/conf.d," \
+    if [ -n "$conflicts" ]; then
+        fail "the cluster sets $conflicts itself; remove those lines from $main_config or $etc/conf.d," \
             "and repeat the command without reloading rollcalld"
     fi
     if [[ $(setting access anonymous) =~ (^| )(write=|admin) ]]; then

@@ -1,5 +1,4 @@
 # Moves what a standalone server has into the cluster; see "From a standalone server" in docs/design/setup.md.
-# shellcheck shell=bash disable=SC2034,SC2154,SC2016 # The parts share variables, and jq has its own.
 
 own_instances=$state/standalone-files # SERVICE ID of each instance that this host's agent takes over
 pause_password=$state/pause.password   # exists while the server may be paused
