@@ -78,6 +78,9 @@ retry() {
     done
 }
 
+# is_among WORD LIST: spaces or newlines separate the words of the list.
+is_among() { [[ " ${2//$'\n'/ } " == *" $1 "* ]]; }
+
 is_installed() { command -v "$1" >/dev/null; }
 
 need() { # PROGRAM PACKAGE
@@ -275,6 +278,12 @@ deregister_all() {
 
 # json_strings NAME: prints the members with that name, which have no escapes. An application host may lack jq.
 json_strings() { grep -o "\"$1\":\"[^\"]*\"" | cut -d '"' -f 4 || :; }
+
+# Definitions for jq programs that read instances or alerts, whose author is admin, local:TOKEN or remote:TOKEN.
+jq_authors='
+    def token: .author // "" | split(":")[1];
+    def is_remote: .author // "" | startswith("remote:");
+    def is_of_local_agent: .host_name and (is_remote | not);'
 
 # Prints NAME ADDRESS STATE for each node. A node that is down may have no address, which is printed as "-".
 list_nodes() {

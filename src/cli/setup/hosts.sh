@@ -554,10 +554,10 @@ remove_known_host() { # after find_host
 # The leases would expire and raise alerts. While the token is valid, an agent would register the instances again.
 # Deregistering an instance that is gone ends its alert.
 revoke_host() { # NAME
-    local leases
-    leases=$(list_leases "$1")
+    local instances
+    instances=$(list_lost_instances && list_leases)
     revoke_tokens_of "$1"
-    cut -d ' ' -f 2,3 <<<"$leases" | deregister_all || :
+    select_tokens host "$1" <<<"$instances" | cut -d ' ' -f 2,3 | deregister_all || :
     mark_renewed "$1"
     handle_remains "$1"
 }

@@ -13,17 +13,17 @@ check_shared_rights() {
 # Prints "HOST (token NAME): SERVICES" for the clients of the standalone server, other than this host's agent.
 list_standalone_clients() {
     ask_standalone token list --json >"$tmp/tokens.json" 2>/dev/null || echo '[]' >"$tmp/tokens.json"
-    jq -r --slurpfile tokens "$tmp/tokens.json" --arg own " $(own_addresses) " '
-        def is_remote: . as $address | (test("^(unix:|127[.]|::1$)") or ($own | contains(" \($address) "))) | not;
-        [$tokens[0][] | select(.revoked | not) | {token: .name, host: (.clients[]?.address | select(is_remote))}] as $uses
-        | [.services[]? | select(.lease) | {name, token: (.author // "" | split(":")[1])} as $lease
-            | if (.author // "" | startswith("remote") | not) then select(.host_name | not) | "this host"
-              else .host_address // ($uses[] | select(.token == $lease.token) | .host) // "another host" end
-            | $lease + {host: .}]
-        | . + $uses | group_by([.host, .token])[]
-        | (map(.name // empty) | unique | join(" ")) as $services
-        | "  \(.[0].host)\(.[0].token | if . then " (token \(.))" else "" end): "
-            + (if $services == "" then "no leased instances" else $services end)' "$tmp/backup.json"
+    jq -r --slurpfile tokens "$tmp/tokens.json" --arg own "$(own_addresses)" "$jq_authors"'
+        def is_this_host: test("^(unix:|127[.]|::1$)") or IN($own | splits(" "));
+        def uses: $tokens[0][] | select(.revoked | not) | {token: .name, host: .clients[]?.address}
+            | select(.host | is_this_host | not);
+        def users_of($token): uses | select(.token == $token) | .host;
+        def holders: if is_remote then .host_address // users_of(token) // "another host" else "this host" end;
+        def leases: .services[]? | select(.lease and (is_of_local_agent | not))
+            | {token: token, host: holders, service: .name};
+        def client: if .token then "\(.host) (token \(.token))" else .host end;
+        def services: map(.service // empty) | unique | if . == [] then "no leased instances" else join(" ") end;
+        [uses, leases] | group_by([.host, .token])[] | "  \(first | client): \(services)"' "$tmp/backup.json"
 }
 
 confirm_loss_of_clients() {
@@ -143,7 +143,7 @@ choose_identity() {
 
 warn_of_loopback_instances() {
     local services
-    services=$(as_admin export --min-instances 0 2>/dev/null |
+    services=$(as_admin export 2>/dev/null |
         jq -r '[.services[] | select(.address | test("^(127[.]|::1$)")) | .name] | unique | join(" ")') || :
     [ -z "$services" ] || say "warning: other hosts cannot connect to the loopback addresses of: $services"
 }

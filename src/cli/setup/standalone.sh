@@ -100,7 +100,7 @@ send_reports() { # CLIENT
 copy_instances() {
     local service id
     jq '{services: (.services // [])}' "$tmp/backup.json" >"$tmp/wanted.json"
-    as_private_admin export --min-instances 0 >"$tmp/copied.json" || return
+    as_private_admin export >"$tmp/copied.json" || return
     # An import changes everything else, but does not end a drain.
     jq -r '.services[] | [.name, .id, .draining] | @tsv' "$tmp/wanted.json" | sort >"$tmp/wanted"
     jq -r '.services[] | [.name, .id, .draining] | @tsv' "$tmp/copied.json" | sort >"$tmp/copied"
@@ -128,7 +128,7 @@ copy_silences() {
 }
 
 # Copies the overrides, host drains, tokens and shared settings. This host's tokens in the cluster replace its local
-# ones, which `remove` would not revoke.
+# ones (see src/client/settings.h), which `remove` would not revoke.
 copy_settings() {
     grep -q '"backup"' "$tmp/backup.json" || return 0
     jq '.services = [] | del(.tokens[]? | select(.name | IN("local-admin", "local-agent")))' "$tmp/backup.json" \
@@ -139,8 +139,8 @@ copy_settings() {
 # The agent's own instances get new IDs too if its address changes, as it does from 127.0.0.1.
 note_own_instances() {
     local services
-    jq -r '.services[]? | select(.host_name and (.author // "" | startswith("remote") | not))
-        | "\(.name) \(.id)"' "$tmp/backup.json" >"$own_instances"
+    jq -r "$jq_authors"'.services[]? | select(is_of_local_agent) | "\(.name) \(.id)"' "$tmp/backup.json" \
+        >"$own_instances"
     [ "$(ask_standalone status services --json | jq .services.service_file_instances)" != 0 ] || return 0
     mapfile -t services < <(services_in_backup '.lease == null and .author == null')
     list_instances ask_standalone "${services[@]}" | jq -r 'select(.file) | "\(.service) \(.id)"' >>"$own_instances"
@@ -160,39 +160,42 @@ copy_standalone() {
 
 # ── handing over to the agent ──
 
-# Prints SERVICE ID HEIR KIND for each copy that is left.
-#   HEIR  the ID of the agent's instance that replaces it; else "?" if the agent has yet to read its file, or "-"
-#   KIND  `file` for a service file's instance; else `leased`, or `plain` if it has nothing to pass on
+# Prints SERVICE ID HEIR KIND OPTIONS for each copy that is left.
+#   HEIR     the ID of the agent's instance that replaces it; else "?" if the agent has yet to read its file, or "-"
+#   KIND     `file` for a service file's instance; else `leased`, or `plain` if it has nothing to pass on
+#   OPTIONS  its overrides, for `rollcall set`
 list_copies() {
     as_admin ls --json --overrides >"$tmp/overrides.json"
-    as_admin export --min-instances 0 | jq -r --rawfile wanted "$own_instances" --arg own ":host-$name" \
-        --slurpfile overrides "$tmp/overrides.json" '
-        def is_own: .author // "" | contains($own);
-        def has_override: .id | ascii_downcase | gsub("_"; "-") | IN($overrides[0][].id);
-        def has_state: .draining or has_override or (.checks // [] | any(startswith("ttl")));
-        ($wanted | split("\n")) as $wanted | (.services | map(select(is_own))) as $own
-        | .services[] | select(("\(.name) \(.id)" | IN($wanted[])) and (is_own | not)) | . as $copy
-        | ($own | map(select(.name == $copy.name and .port == $copy.port))
-            | map(select(.address == $copy.address)) + map(select(.source == $copy.source))) as $heirs
-        | (if .lease | not then "file" elif has_state then "leased" else "plain" end) as $kind
-        | (if $kind == "file" and ($own | all(.name != $copy.name)) then "?" else "-" end) as $none
-        | "\(.name) \(.id) \($heirs[0].id // $none) \($kind)"'
+    as_admin export | jq -r --rawfile noted "$own_instances" --slurpfile overrides "$tmp/overrides.json" \
+        --arg own_token "^host-$name$token_number\$" "$jq_authors"'
+        def is_own: token // "" | test($own_token);
+        def folded: ascii_downcase | gsub("_"; "-");
+        def options: (.name | folded) as $service | (.id | folded) as $id
+            | $overrides[0][] | select(.service == $service and .id == $id)
+            | (.weight | numbers | "--weight=\(.)"), (.priority | numbers | "--priority=\(.)");
+        def has_state: .draining or [options] != [] or (.checks // [] | any(startswith("ttl")));
+        def kind: if .lease == null then "file" elif has_state then "leased" else "plain" end;
+        def heir_among($own): . as $copy
+            | ($own | map(select(.name == $copy.name))) as $of_service
+            | ($of_service | map(select(.port == $copy.port))) as $on_port
+            | first($on_port[] | select(.address == $copy.address)).id
+                // first($on_port[] | select(.source == $copy.source)).id
+                // if kind == "file" and $of_service == [] then "?" else "-" end;
+        ($noted | split("\n")) as $copies | (.services | map(select(is_own))) as $own
+        | .services[] | select(is_own | not) | select("\(.name) \(.id)" | IN($copies[]))
+        | [.name, .id, heir_among($own), kind, options] | join(" ")'
 }
 
 # Gives the agent's instance the drain, the overrides and the reports of the copy.
-pass_on() { # SERVICE ID HEIR
-    local copy options
+pass_on() { # SERVICE ID HEIR OPTIONS
+    local copy
     copy=$(list_instances as_admin "$1" | jq -c --arg id "$2" 'select(.id == $id)')
     if jq -e .draining <<<"$copy" >/dev/null; then
         quietly as_admin drain -- "$1" "$3"
     fi
-    options=$(as_admin ls --json --overrides | jq -r --arg service "$1" --arg id "$2" '
-        def folded: ascii_downcase | gsub("_"; "-");
-        .[] | select(.service == ($service | folded) and .id == ($id | folded))
-        | (.weight | numbers | "--weight=\(.)"), (.priority | numbers | "--priority=\(.)")')
-    if [ -n "$options" ]; then
-        # shellcheck disable=SC2086 # The options contain no spaces.
-        quietly as_admin set $options -- "$1" "$3"
+    if [ -n "$4" ]; then
+        # shellcheck disable=SC2086 # Only spaces separate the options.
+        quietly as_admin set $4 -- "$1" "$3"
         quietly as_admin set --reset -- "$1" "$2"
     fi
     # The agent has newer results of its own checks.
@@ -202,14 +205,14 @@ pass_on() { # SERVICE ID HEIR
 
 # Takes lines of list_copies. What is passed on comes first, because a drained instance's heir is served until then.
 replace_copies() {
-    local service id heir kind
-    while read -r service id heir kind; do
+    local service id heir kind options
+    while read -r service id heir kind options; do
         if [ "$kind" = plain ]; then
             continue
         elif [ "$heir" = - ]; then
             say "warning: the agent has no instance of $service like $id; any drain or override of that has ended"
         else
-            pass_on "$service" "$id" "$heir" </dev/null
+            pass_on "$service" "$id" "$heir" "$options" </dev/null
         fi
     done <<<"$1"
     cut -d ' ' -f 1,2 <<<"$1" | deregister_all || fail "cannot remove the copies of the instances; repeat init"

@@ -100,27 +100,29 @@ list_clients() {
 # Prints NAME ADDRESS SECONDS once for each name and address.
 list_heard_hosts() { list_clients | awk '!seen[$1, $2]++ { print $1, $2, $3 }' | sort -V; }
 
-# Prints TOKEN SERVICE ID for each instance or alert on standard input whose author is a token of the host.
-select_authored() { jq -r '"\(.author // "-" | sub(".*:"; "")) \(.service) \(.id)"' | select_tokens host "$1"; } # NAME
+# Prints TOKEN SERVICE ID RENEW_TIMEOUT for each instance that has a lease. The last is "-" if it has none.
+list_leases() {
+    as_admin export 2>/dev/null | jq -r "$jq_authors"'
+        .services[] | select(.lease) | "\(token) \(.name) \(.id) \(.renew_timeout // "-")"' || fail_to_list instances
+}
 
-# Lists the host's instances that have a lease, or that are gone and still have an alert.
-list_leases() { # NAME
-    {
-        as_admin alerts --json | jq '.[] | select(.gone and .id)' || : # A server of release 1.0 lacks the command.
-        as_admin export | jq '.services[] | select(.lease) | .service = .name'
-    } 2>/dev/null | select_authored "$1" || fail_to_list instances
+# Prints TOKEN SERVICE ID for each instance that is gone and still has an alert. Release 1.0 lacks the command.
+list_lost_instances() {
+    as_admin alerts --json 2>/dev/null |
+        jq -r "$jq_authors"'.[] | select(.gone and .id) | "\(token) \(.service) \(.id)"' || :
 }
 
 # A dead host has nothing to lose. Its instances are those that need frequent renewals, while its token is not in use.
 confirm_loss_of_leases() { # TOKENS
-    local active leases
+    local active leases token service id renew_timeout
     [ -n "$1" ] || return 0
     active=$(list_clients | awk '$3 < 10 { print $4 }')
-    leases=$(as_admin export --min-instances 0 | jq -r --arg tokens "$1" --arg active "$active" '
-        .services[] | select(.lease) | (.author // "" | sub(".*:"; "")) as $token
-        | select($token | IN($tokens | splits("\n")))
-        | select(.renew_timeout == null or ($token | IN($active | splits("\n")))) | "  \(.name) \(.id)"') ||
-        fail_to_list instances
+    leases=$(list_leases | while read -r token service id renew_timeout; do
+        is_among "$token" "$1" || continue
+        if [ "$renew_timeout" = - ] || is_among "$token" "$active"; then
+            echo "  $service $id"
+        fi
+    done)
     [ -z "$leases" ] || confirm "These instances will leave DNS until their host has joined with the new invitation:
 $leases"
 }
