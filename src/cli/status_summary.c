@@ -292,14 +292,16 @@ static bool fetch_list(struct client *c, const char *command, struct reply *out)
 /* Uses one connection, because each new one would wait again for a server that is down. Returns false if it fails. */
 static bool fetch_details(struct summary *s, const struct cli *cli)
 {
-    static const char *const commands[] = {"NODES", "LIST", "EXPLAIN", "ALERTS"};
-    struct reply *const lists[] = {&s->nodes, &s->services, &s->vanished, &s->alerts};
+    const struct {
+        const char *command;
+        struct reply *reply;
+    } requests[] = {{"NODES", &s->nodes}, {"LIST", &s->services}, {"EXPLAIN", &s->vanished}, {"ALERTS", &s->alerts}};
     struct client c;
     struct err e;
     client_init(&c, &cli->client);
     bool has_details = client_open(&c, &e) == 0;
-    for (size_t i = 0; has_details && i < ARRAY_LEN(commands); i++)
-        has_details = fetch_list(&c, commands[i], lists[i]);
+    for (size_t i = 0; has_details && i < ARRAY_LEN(requests); i++)
+        has_details = fetch_list(&c, requests[i].command, requests[i].reply);
     client_close(&c);
     return has_details;
 }

@@ -121,6 +121,12 @@ static bool is_refusal(int rc, const struct reply *state)
     return reply_is_error(state, "NOAUTH") || reply_is_error(state, "NOPERM");
 }
 
+static bool can_store_local_tokens(const struct client_options *options)
+{
+    bool may_write_files = geteuid() == 0 && access(ROLLCALL_CONFIG_DIR, W_OK) == 0;
+    return may_write_files && client_uses_own_server(options);
+}
+
 /* Decides between the configured credential and the way of a first token, and has the latter confirmed. If neither
  * works, keeps the configured one, so that the request reports its error. */
 static int choose_client(struct creation *c)
@@ -147,8 +153,7 @@ static int choose_client(struct creation *c)
     if (reply_is_unavailable(&state))
         status = fail_reply(&state); /* The server may be open, so it must not get the request unconfirmed. */
     c->is_first = state.type == REPLY_LIST && !reply_field_is_true(&state, "has_tokens");
-    bool may_write_local_tokens = geteuid() == 0 && access(ROLLCALL_CONFIG_DIR, W_OK) == 0;
-    c->equips_host = c->is_first && may_write_local_tokens && client_uses_own_server(&c->client);
+    c->equips_host = c->is_first && can_store_local_tokens(&c->client);
     if (c->is_first && (c->is_admin || c->equips_host))
         status = confirm_closing(c, &state);
     reply_fini(&state);
