@@ -186,7 +186,7 @@ own_addresses() { hostname -I | sed 's/169\.254\.[0-9.]* //g'; }
 check_own_address() { # ADDRESS
     local own
     own=$(own_addresses)
-    [[ " $own " == *" $1 "* ]] || fail "this host does not have the address $1; it has ${own% }"
+    is_among "$1" "$own" || fail "this host does not have the address $1; it has ${own% }"
 }
 
 # ── this host ──
@@ -201,8 +201,7 @@ runs_node() { [ "$role" != host ]; }
 load_identity() {
     has_identity || fail "this host is not part of a cluster; start with init or join"
     read -r cluster_id name role address <"$state/identity"
-    # shellcheck disable=SC2046 # Addresses contain no spaces.
-    order_servers $(cut -d ' ' -f 1 "$state/servers")
+    order_servers "$(cut -d ' ' -f 1 "$state/servers")"
 }
 
 load_server_identity() {
@@ -215,10 +214,10 @@ save_identity() {
     put "$state/identity" 644 <<<"$cluster_id $name $role $address"
 }
 
-# Sets `servers` to the arguments. A server prefers itself. The other hosts spread over the servers by their names.
-order_servers() {
+# Sets `servers` to the list. A server prefers itself. The other hosts spread over the servers by their names.
+order_servers() { # ADDRESSES
     local sorted first i
-    mapfile -t sorted < <(printf '%s\n' "$@" | sort -u)
+    mapfile -t sorted < <(tr ' ' '\n' <<<"$1" | sort -u)
     first=$(cksum <<<"$name")
     first=$((${first%% *} % ${#sorted[@]}))
     for i in "${!sorted[@]}"; do

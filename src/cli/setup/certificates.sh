@@ -64,6 +64,11 @@ install_credentials() {
     credentials=$state
 }
 
+renew_own_certificates() {
+    issue_certificates "$role" "$name" "$address"
+    install_credentials
+}
+
 # ── replacing the CA ──
 
 # Names the hosts for which `renew` has not run since the last stage.
@@ -106,8 +111,7 @@ check_hosts() { # ROLES FUNCTION PROBLEM
 
 accepts_next_ca() { # ADDRESS
     issue "$next_ca_key" probe "$name" "$address" >"$tmp/probe.pem"
-    etcdctl --endpoints "https://$(endpoint "$1" "$client_port")" --cacert "$state/ca.pem" --cert "$tmp/probe.pem" \
-        --key "$tmp/probe.pem" endpoint status
+    etcd_at "$1" --cert "$tmp/probe.pem" --key "$tmp/probe.pem" endpoint status
 }
 
 presents_current_ca() { # ADDRESS
@@ -132,8 +136,7 @@ switch_ca() {
     begin_stage
     [ ! -e "$next_ca_key" ] || mv "$next_ca_key" "$ca_key"
     need_ca_key
-    issue_certificates "$role" "$name" "$address"
-    install_credentials
+    renew_own_certificates
 }
 
 retire_other_cas() {
@@ -158,12 +161,9 @@ describe_only_ca() {
     echo "the CA of ${created#*=} is still in use; to replace it, start with: rollcall cluster ca add"
 }
 
-# Each stage_ function sets this if its stage was complete already.
-repetition=''
-
 stage_add() {
     if [ -e "$next_ca_key" ] && is_signed_by "$state/ca.pem" "$next_ca_key"; then
-        repetition='the new CA is trusted already'
+        say "Nothing has changed: the new CA is trusted already"
     else
         step "create a CA and tokens, which are valid in addition to the present ones" add_ca
     fi
@@ -179,7 +179,7 @@ stage_switch() {
             fail "there is no new CA, and $(describe_only_ca)"
         fi
         if is_signed_by "$ca_key" "$state/node.pem" && is_signed_by "$ca_key" "$state/member.pem"; then
-            repetition='this host signs with the new CA already'
+            say "Nothing has changed: this host signs with the new CA already"
             return
         fi
     fi
@@ -196,7 +196,7 @@ stage_retire() {
     elif [[ $(installed_version) == '0 '* ]]; then
         fail "there is no old CA to retire, and $(describe_only_ca)"
     else
-        repetition="the old CA was retired earlier, and $(describe_only_ca)"
+        say "Nothing has changed: the old CA was retired earlier, and $(describe_only_ca)"
     fi
 }
 
@@ -209,9 +209,6 @@ command_ca() {
     "stage_${operands[0]}"
     # The earlier run of a repeated stage may have been interrupted before this step.
     step "bring this host's services up to date" apply_all
-    if [ -n "$repetition" ]; then
-        say "Nothing has changed: $repetition"
-    fi
     [ "${operands[0]}" != retire ] || [ -n "$is_dry_run" ] || describe_other_secrets
     if [ -s "$pending" ]; then
         conclude "Next, for each of $(xargs <"$pending"): $renewal"

@@ -58,8 +58,7 @@ find_member() { # ADDRESS
 load_servers_from_etcd() {
     local voters
     voters=$(list_members | awk '$3 == "voter" { print $2 }')
-    # shellcheck disable=SC2086 # Addresses contain no spaces.
-    order_servers $voters
+    order_servers "$voters"
 }
 
 # ── the local member ──
@@ -215,7 +214,7 @@ add_learner() {
     write_bootstrap existing "$members"
 }
 
-start_learner() {
+start_member() {
     apply_etcd
     enable_unit etcd
     retry 120 "start etcd; see journalctl -u etcd, and check that port $peer_port is open" member_responds "$address"

@@ -66,21 +66,19 @@ find_host() {
 # The servers and nodes that have not been removed, as NAME ROLE ADDRESS. `renew` reads it when etcd cannot tell.
 known_hosts=$state/known-hosts
 
-# Updates that file from the lines of list_hosts on standard input. They lack the address of a host that is down.
-remember_hosts() {
-    touch "$known_hosts"
-    awk 'FILENAME != "-" { address[$1] = $3; next }
-        $3 != "-" { address[$1] = $3 }
-        $2 != "host" && $4 != "removed" && $1 in address { print $1, $2, address[$1] }' "$known_hosts" - >"$tmp/known"
-    cmp -s "$tmp/known" "$known_hosts" || install -m 644 "$tmp/known" "$known_hosts"
-}
-
-# update_known_hosts [NAME ROLE ADDRESS]: the arguments describe a host that has been invited.
+# list_hosts lacks the address of a host that is down or has only been invited, so the one in the file stays.
 update_known_hosts() {
     local hosts
     hosts=$(list_hosts) || return
-    awk -v name="${1:-}" -v line="$*" '$1 == name { $0 = line } 1' <<<"$hosts" | remember_hosts
+    touch "$known_hosts"
+    awk 'FILENAME != "-" { address[$1] = $3; next }
+        $3 != "-" { address[$1] = $3 }
+        $2 != "host" && $4 != "removed" && $1 in address { print $1, $2, address[$1] }' "$known_hosts" - <<<"$hosts" |
+        put "$known_hosts" 644
 }
+
+# Prints the host's line of that file, or nothing.
+recall_host() { grep -s "^$1 " "$known_hosts" || :; } # NAME
 
 # Prepares a command that manages other hosts.
 begin_on_server() {
@@ -148,7 +146,10 @@ invite() { # ROLE
 create_invitation() { # ROLE
     issue_certificates "$1" "$target" "$target_address"
     grant_tokens as_admin "$1" "$target"
-    [ "$1" = host ] || update_known_hosts "$target" "$1" "$target_address"
+    if [ "$1" != host ]; then
+        echo "$target $1 $target_address" >>"$known_hosts"
+        update_known_hosts
+    fi
 }
 
 # A host would lose its token at once, or keep rights that its new role must not have.
@@ -187,8 +188,7 @@ revoke_wider_tokens() {
     local tokens
     tokens=$(list_wider_tokens "$target")
     confirm_loss_of_leases "$tokens"
-    # shellcheck disable=SC2086 # Names contain no spaces.
-    [ -z "$tokens" ] || step "revoke the tokens of $target that have more rights" revoke_tokens $tokens
+    [ -z "$tokens" ] || step "revoke the tokens of $target that have more rights" revoke_tokens "$tokens"
 }
 
 command_invite() {
@@ -255,8 +255,7 @@ adopt_invitation() {
     if has_identity && [ "$(invitation_sum)" = "$(cat "$applied_invitation" 2>/dev/null)" ]; then
         return
     fi
-    # shellcheck disable=SC2086 # Addresses contain no spaces.
-    order_servers ${invitation[servers]}
+    order_servers "${invitation[servers]}"
 }
 
 confirm_standalone_is_unused() {
@@ -282,25 +281,22 @@ install_invitation() {
 }
 
 join_as_server() {
+    local kind
     check_etcd_version
     check_etcd_unused
     need_quorum
     find_member "$address"
-    if [ "$member_kind" = voter ]; then
-        if [ ! -d "$etcd_data/member" ]; then
-            fail "this server has lost its etcd data; use: rollcall cluster replace $name=$address"
-        fi
-        step "install the certificates and tokens in $state" install_invitation
-        step "start etcd" start_learner
-        step "run rollcalld as a node, with $node_config" start_node
-    else
+    kind=$member_kind
+    if [ "$kind" != voter ]; then
         check_members
-        step "install the certificates and tokens in $state" install_invitation
-        step "add this host to etcd as a learner, which has no vote" add_learner
-        step "start etcd" start_learner
-        step "run rollcalld as a node, with $node_config" start_node
-        step "promote this host to a voting member" promote_learner
+    elif [ ! -d "$etcd_data/member" ]; then
+        fail "this server has lost its etcd data; use: rollcall cluster replace $name=$address"
     fi
+    step "install the certificates and tokens in $state" install_invitation
+    [ "$kind" = voter ] || step "add this host to etcd as a learner, which has no vote" add_learner
+    step "start etcd" start_member
+    step "run rollcalld as a node, with $node_config" start_node
+    [ "$kind" = voter ] || step "promote this host to a voting member" promote_learner
     step "update this host's list of servers" follow_servers
 }
 
@@ -324,18 +320,12 @@ join_cluster() {
         check_settings
         confirm_standalone_is_unused
     fi
-    case $role in
-    server)
+    if [ "$role" = server ]; then
         join_as_server
-        ;;
-    node)
-        step "install the certificate and the token in $state" install_invitation
-        step "run rollcalld as a node, with $node_config" start_node
-        ;;
-    host)
-        step "install the CA certificate and the token in $state" install_invitation
-        ;;
-    esac
+    else
+        step "install the certificates and the token in $state" install_invitation
+        ! runs_node || step "run rollcalld as a node, with $node_config" start_node
+    fi
     finish_joining
     conclude "$name has joined as a $role."
     if [ "$role" = server ] && [ $((${#servers[@]} % 2)) -eq 0 ]; then
@@ -375,7 +365,7 @@ command_join() {
 
 # New endpoints would replace the node's process, and the cluster would take the new one for a node that has returned.
 check_not_removed() {
-    if [[ " ${servers[*]} " != *" $address "* ]]; then
+    if ! is_among "$address" "${servers[*]}"; then
         fail "this server is no longer a member; run rollcall cluster leave here, or replace on another server"
     fi
 }
@@ -434,17 +424,12 @@ apply_renewal() {
     fi
 }
 
-renew_own_certificates() {
-    issue_certificates "$role" "$name" "$address"
-    install_credentials
-}
-
 # Only etcd knows for certain whether the host has been removed, and a certificate cannot be revoked.
 renew_without_quorum() {
     check_own_certificate
     need_ca_key
     [ -z "$with_ca_key" ] || fail "--with-ca-key needs an etcd quorum"
-    read -r known_name known_role known_address <<<"$(grep -s "^$target " "$known_hosts")"
+    read -r known_name known_role known_address <<<"$(recall_host "$target")"
     [ -n "$known_name" ] || fail "there is no etcd quorum, and this server knows no server or node named $target"
     confirm "There is no etcd quorum, so this server cannot verify that $target ($known_address) is still a $known_role.
 Do not continue if it has been removed: new certificates would give it full access again."
@@ -452,46 +437,49 @@ Do not continue if it has been removed: new certificates would give it full acce
     step "print the renewal of the $known_role $target" print_invitation renew "$known_role" "$target" "$known_address"
 }
 
-print_renewal() {
-    print_invitation renew "$known_role" "$known_name" "$known_address"
-    mark_renewed "$known_name"
-}
-
-command_renew() {
-    check_operands 0 1 NAME
-    if [ ${#operands[@]} -eq 0 ]; then
-        begin
-        load_server_identity
-        need_ca_key
-        step "renew this host's certificates" apply_renewal renew_own_certificates
-        return
-    fi
-    parse_name "${operands[0]}"
-    check_invitation_output
-    begin
-    load_server_identity
-    if ! has_quorum; then
-        renew_without_quorum
-        return
-    fi
-    load_servers_from_etcd
+# Like find_host, but fails unless the target can be renewed.
+find_host_to_renew() {
     find_host "$target"
     [ -n "$known_name" ] || fail "there is no host named $target; see rollcall cluster list"
     [ "$known_state" != removed ] || fail "$target has been removed; to take it back, invite it"
-    if [ "$known_address" = - ] && [ "$known_state" != invited ]; then # Its certificate may have expired.
-        read -r _ _ known_address <<<"$(grep -s "^$target " "$known_hosts" || echo - - -)"
-    fi
-    if [ "$known_role" != host ] && [ "$known_address" = - ]; then
+    [ -z "$with_ca_key" ] || [ "$known_role" = server ] || fail "--with-ca-key applies only to a server"
+    [ "$known_role" != host ] && [ "$known_address" = - ] || return 0
+    # A node whose certificate has expired is down.
+    read -r _ _ known_address <<<"$(recall_host "$target")"
+    if [ -z "$known_address" ] || [ "$known_state" = invited ]; then
         fail "the address of $target is unknown, because it is $known_state; start, invite or remove it"
     fi
-    [ -z "$with_ca_key" ] || [ "$known_role" = server ] || fail "--with-ca-key applies only to a server"
+}
+
+renew_with_quorum() {
+    load_servers_from_etcd
+    find_host_to_renew
     # Between `ca add` and `ca switch`, the hosts need only the list of CAs, and the old key may be lost.
     if [ ! -e "$next_ca_key" ] && [ "$known_role" != host ]; then
         need_ca_key
         step "create certificates for $target" issue_certificates "$known_role" "$target" "$known_address"
     fi
     [ ! -e "$outdated" ] || step "create new tokens for $target" renew_tokens "$known_role" "$target"
-    step "print the renewal of the $known_role $target" print_renewal
+    step "print the renewal of the $known_role $target" print_invitation renew "$known_role" "$target" "$known_address"
+    [ -n "$is_dry_run" ] || mark_renewed "$target"
+}
+
+command_renew() {
+    check_operands 0 1 NAME
+    if [ ${#operands[@]} -eq 1 ]; then
+        parse_name "${operands[0]}"
+        check_invitation_output
+    fi
+    begin
+    load_server_identity
+    if [ -z "$target" ]; then
+        need_ca_key
+        step "renew this host's certificates" apply_renewal renew_own_certificates
+    elif has_quorum; then
+        renew_with_quorum
+    else
+        renew_without_quorum
+    fi
 }
 
 # ── remove, replace and leave ──
@@ -531,7 +519,7 @@ wait_for_successors() { # ADDRESS of the one that goes
 }
 
 is_working_server() { # ADDRESS
-    [ -z "$is_forced" ] && [[ " ${servers[*]} " == *" $1 "* ]] && member_responds "$1"
+    [ -z "$is_forced" ] && is_among "$1" "${servers[*]}" && member_responds "$1"
 }
 
 remove_known_host() { # after find_host
@@ -590,7 +578,8 @@ command_remove() {
             say "If $known_name is still running, run there: rollcall cluster leave"
         fi
         if [ "$known_role" != host ]; then
-            say "If $known_name is in the wrong hands, replace the CA and all tokens; start with: rollcall cluster ca add"
+            say "If $known_name is in the wrong hands, replace the CA and all tokens;" \
+                "start with: rollcall cluster ca add"
         fi
     fi
 }
@@ -616,11 +605,6 @@ command_replace() {
         fail "$target is working at $known_address; to move it, first run there: rollcall cluster leave"
     fi
     invite server
-}
-
-use_other_servers() {
-    mapfile -t servers < <(other_servers)
-    need_quorum
 }
 
 # The member leaves while it still votes, which a cluster of two needs. Stopping a leader first hands over its role.
@@ -672,7 +656,8 @@ plan_departure() {
         check_other_members "$address"
         wait_for_successors "$address"
     fi
-    use_other_servers
+    mapfile -t servers < <(other_servers)
+    need_quorum
     find_member "$address"
     others_remain=yes
 }

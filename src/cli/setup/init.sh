@@ -80,7 +80,7 @@ copy_to_etcd() {
 # only be local.
 print_sharable_settings() {
     as_private_admin config show --json |
-        jq -r '.. | objects | select(.key and .source != "shared") | "\(.section) \(.key)"' >"$tmp/sharable"
+        jq -r '.options[] | select(.source != "shared") | "\(.section) \(.key)"' >"$tmp/sharable"
     rollcalld --show-config -c "$main_config" | awk '
         FILENAME != "-" { gsub(/[][]/, ""); is_sharable[$0] = 1; next }
         { sub(/(^|[ \t]+)#.*/, "") }
@@ -110,7 +110,7 @@ switch_to_node() {
 }
 
 create_credentials() {
-    systemctl -q is-active rollcall-agent || choose_routable_only # init keeps what the standalone server has.
+    is_active rollcall-agent || choose_routable_only # init keeps what the standalone server has.
     note_enabled_clients
     save_identity
     [ -e "$ca_key" ] || create_ca "$ca_key"

@@ -78,7 +78,7 @@ check_invitation_files() {
         [[ $file == *\? ]] || [ -s "$bundle/$file" ] || invalid_invitation "it lacks $file"
     done
     for file in "$bundle"/*; do
-        [[ " ${expected[*]%\?} " == *" ${file##*/} "* ]] || invalid_invitation "it has a file of another role"
+        is_among "${file##*/}" "${expected[*]%\?}" || invalid_invitation "it has a file of another role"
     done
 }
 

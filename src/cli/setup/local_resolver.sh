@@ -12,7 +12,8 @@ loopback_unit=rollcall-resolver.socket
 container_unit=rollcall-containers.socket
 veth_unit=rollcall-veth.service
 
-# A server or dnsmasq may have 127.0.0.1, or be installed later.
+# A server or dnsmasq may have 127.0.0.1, or be installed later. Running containers and the operator's own files name
+# these addresses, so they cannot change. The units and `local_line` repeat them.
 loopback_address=127.0.0.80
 container_addresses=(169.254.80.53 169.254.80.54 169.254.80.55)
 

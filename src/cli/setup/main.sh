@@ -189,7 +189,7 @@ check_command() {
         usage_error "unknown command \"$command\""
     fi
     for option in "${given_options[@]}"; do
-        [[ " ${options_of[$command]} " == *" $option "* ]] || usage_error "$option does not apply to $command"
+        is_among "$option" "${options_of[$command]}" || usage_error "$option does not apply to $command"
     done
     [ ${#verified_names[@]} -eq 0 ] || [ -n "$with_resolver" ] || usage_error "--verify needs --resolver"
 }

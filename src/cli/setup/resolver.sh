@@ -132,7 +132,7 @@ detect_owner() {
     if is_active systemd-resolved &&
         { [[ $origin == /run/systemd/resolve/* ]] || grep -qsE '^nameserver +127\.0\.0\.53' $resolv_conf; }; then
         echo resolved
-    elif [[ $origin == *resolvconf* ]] && command -v resolvconf >/dev/null; then
+    elif [[ $origin == *resolvconf* ]] && is_installed resolvconf; then
         echo resolvconf
     elif [[ $origin == *NetworkManager* ]] && is_active NetworkManager; then
         echo networkmanager
@@ -214,17 +214,25 @@ configure_owner() { # OWNER
     file)
         [ ! -d ${dhclient_hook%/*} ] || print_dhclient_hook | put $dhclient_hook 644
         rm -f "$old_dhclient_hook"
-        ! command -v dhcpcd >/dev/null || rewrite $dhcpcd_hook with_dhcpcd_hook
+        ! is_installed dhcpcd || rewrite $dhcpcd_hook with_dhcpcd_hook
         [ -L $resolv_conf ] || add_block $resolv_conf
         ;;
     esac
 }
 
-# A package may be removed while systemd or the owner is not running, so their failures do not stop this.
+# A package may be removed while systemd or the owner is not running, so their failures are ignored.
+reload_owner() { # OWNER
+    case $1 in
+    resolved) reload_resolved || : ;;
+    networkmanager) systemctl try-reload-or-restart NetworkManager || : ;;
+    esac
+}
+
 restore_owner() { # OWNER
     local file
     restore_networkd_servers
-    rm -f $dhclient_hook "$old_dhclient_hook" $resolvconf_hook $openresolv_hook $networkmanager_drop_in $resolved_drop_in
+    rm -f $dhclient_hook "$old_dhclient_hook" $resolvconf_hook $openresolv_hook
+    rm -f $networkmanager_drop_in $resolved_drop_in
     for file in $resolv_conf_head $dhcpcd_hook; do
         remove_block "$file"
         [ -s "$file" ] || rm -f "$file"
@@ -232,10 +240,7 @@ restore_owner() { # OWNER
     remove_block $resolvconf_head
     remove_block "$(readlink -f $resolv_conf)"
     [ ! -L "$resolver_dir/link" ] || mv "$resolver_dir/link" $resolv_conf
-    case $1 in
-    resolved) reload_resolved || : ;;
-    networkmanager) systemctl try-reload-or-restart NetworkManager || : ;;
-    esac
+    reload_owner "$1"
 }
 
 # ── the switch ──
@@ -324,9 +329,9 @@ names_to_keep() {
     done
 }
 
-verify_resolver() { # NAME...
+verify_resolver() { # NAMES
     local each
-    for each; do
+    for each in $1; do
         if ! resolves "$each" && ! { sleep 2 && resolves "$each"; }; then
             rollcall "${client_options[@]}" doctor 2>&1 | grep -v '^ok' >&2 || :
             [ ! -e "$resolver_verified" ] || fail "$each does not resolve; to undo: rollcall resolver disable"
@@ -339,7 +344,7 @@ verify_resolver() { # NAME...
 warn_without_own_servers() {
     local each
     for each in $(without_block $resolv_conf | awk '$1 == "nameserver" { print $2 }'); do
-        [[ " ${resolver_upstreams[*]} " == *" $(endpoint "$each" 53) "* ]] || return 0
+        is_among "$(endpoint "$each" 53)" "${resolver_upstreams[*]}" || return 0
     done
     say "warning: this host has no name server besides rollcall, so other names fail too while rollcall is down." \
         "Put your network's name servers into the marked lines of $resolv_conf, in place of rollcall's."
@@ -383,8 +388,7 @@ enable_resolver() {
     find_name_servers
     rm -f "$resolver_dir/applied"
     when_plan_changed switch_resolver
-    # shellcheck disable=SC2086 # Names contain no spaces.
-    verify_resolver $names
+    verify_resolver "$names"
     on_failure=:
     put "$resolver_verified" 644 <<<"$owner"
     remove_old_resolver

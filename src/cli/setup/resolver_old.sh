@@ -53,11 +53,8 @@ declare -A old_resolver_files=(
 )
 
 reload_old_resolver() { # METHOD
-    case $1 in
-    resolved) reload_resolved || : ;;
-    networkmanager) systemctl try-reload-or-restart NetworkManager || : ;;
-    resolvconf) systemctl try-restart $old_resolvconf_unit || : ;;
-    esac
+    reload_owner "$1"
+    [ "$1" != resolvconf ] || systemctl try-restart $old_resolvconf_unit || :
 }
 
 refresh_old_resolver() {

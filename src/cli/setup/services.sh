@@ -48,10 +48,10 @@ check_settings() {
 
 # add_listener LIST ADDRESS PORT: prints the list, with the endpoint added unless the list covers it.
 add_listener() {
-    local wanted wildcard=0.0.0.0:$3 items=" ${1//,/ } "
+    local wanted wildcard=0.0.0.0:$3 items=${1//,/ }
     wanted=$(endpoint "$2" "$3")
     [[ $2 != *:* ]] || wildcard="[::]:$3"
-    if [[ $items == *" $wanted "* || $items == *" $wildcard "* ]]; then
+    if is_among "$wanted" "$items" || is_among "$wildcard" "$items"; then
         echo "$1"
     else
         echo "${1:+$1, }$wanted"
@@ -290,23 +290,19 @@ load_servers_from_node() {
         found+=("$each")
     done
     [ ${#found[@]} -gt 0 ] || fail "no server responds at ${servers[*]}; use: rollcall cluster refresh ADDRESS"
-    order_servers "${found[@]}"
+    order_servers "${found[*]}"
 }
 
 # Brings the files and services of a host that has joined in line with `servers`. It starts nothing that is stopped.
 apply_servers() {
     save_servers "$EPOCHSECONDS"
-    ! runs_node || apply_node_if_running
-    apply_clients
-    refresh_resolver
-}
-
-apply_node_if_running() {
-    if is_active rollcalld; then
+    if runs_node && is_active rollcalld; then
         apply_node
-    else
+    elif runs_node; then
         configure_node
     fi
+    apply_clients
+    refresh_resolver
 }
 
 apply_all() {

@@ -129,9 +129,9 @@ $leases"
 
 # ── revoking ──
 
-revoke_tokens() { # TOKEN...
+revoke_tokens() { # TOKENS
     local token
-    for token; do
+    for token in $1; do
         rm -f "$issued/$token.token"
         quietly as_admin token revoke "$token" --yes
     done
@@ -142,16 +142,16 @@ tokens_of() { list_tokens | select_tokens 'host|admin' "$1" | cut -d ' ' -f 1; }
 
 # The token that this server is using goes last.
 revoke_tokens_of() { # NAME
-    local tokens token own=()
+    local tokens token in_use=''
     tokens=$(tokens_of "$1")
     for token in $tokens; do
         if is_token as_admin "$state/admin.token" "$token" admin; then
-            own=("$token")
+            in_use=$token
         else
             revoke_tokens "$token"
         fi
     done
-    revoke_tokens "${own[@]}"
+    revoke_tokens "$in_use"
 }
 
 # Lists what the host's revoked tokens have left, or removes it with --purge. What its admin token has left is only
@@ -198,23 +198,21 @@ revoke_outdated_tokens() {
     local tokens
     [ -e "$outdated" ] || return 0
     tokens=$(list_tokens | cut -d ' ' -f 1)
-    # shellcheck disable=SC2046 # Names contain no spaces.
-    revoke_tokens $(grep -xFf "$outdated" <<<"$tokens")
+    revoke_tokens "$(grep -xFf "$outdated" <<<"$tokens")"
     rm "$outdated"
 }
 
 # Names the credentials that only the operator can replace, including a new token that a thief has given another secret.
 describe_other_secrets() {
-    local tokens words secrets grants
+    local tokens words settings secrets grants
     tokens=$(list_tokens | while read -r -a words; do
         is_token as_admin "$issued/${words[0]}.token" "${words[@]}" </dev/null || echo "${words[0]}"
     done | xargs)
-    secrets=$(as_admin config show 2>/dev/null | awk '
-        /^\[/ { section = $0 }
-        section ~ /^\[notify / && $1 ~ /^(url|password|secret)/ { print "  " section, $1 }')
-    grants=$(as_admin config show --json 2>/dev/null | jq -r '.options[]?
-        | select(.source == "shared" and .value != "" and (.key | test("^(anonymous|import|domain|virtual|url|server)$")))
-        | "  [\(.section)] \(.key) = \(.value) (by \(.author // "an unknown author"))"')
+    settings=$(as_admin config show --json | jq '.options[] | select(.source == "shared" and .value != "")')
+    secrets=$(jq -r 'select((.section | startswith("notify ")) and (.key | IN("url", "password_file", "secret_file")))
+        | "  [\(.section)] \(.key)"' <<<"$settings")
+    grants=$(jq -r 'select(.key | IN("anonymous", "import", "domain", "virtual", "url", "server"))
+        | "  [\(.section)] \(.key) = \(.value) (by \(.author // "an unknown author"))"' <<<"$settings")
     [ -z "$grants" ] || say "These shared settings give access or direct traffic, so check that they are yours:
 $grants"
     [ -z "$tokens" ] || say "If a lost host knew or may have created one of these other tokens, revoke it: $tokens"
