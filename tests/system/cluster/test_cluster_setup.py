@@ -151,6 +151,16 @@ def test_a_standalone_server_gains_a_second_host_with_two_commands(boot):
     app.run("rollcall cluster leave; ! systemctl is-active rollcall-agent")
 
 
+def test_init_does_not_take_a_longer_token_name_for_the_hosts_own(boot):
+    [a] = boot("a")
+    start_standalone_server(a, is_on_network=False)
+    a.run("""rollcall token create host-app write=own --output /run/token --yes
+        ROLLCALL_TOKEN_FILE=/run/token systemctl restart rollcall-agent""")
+    wait_until(lambda: author_of(a, "own") == ["local:host-app"])
+    a.run("rollcall cluster init")
+    assert [instance["address"] for instance in json.loads(a.run("rollcall ls --json own").stdout)] == [a.address]
+
+
 def test_init_hands_over_many_instances_before_their_leases_end(boot):
     [a] = boot("a")
     start_standalone_server(a, is_on_network=False)
