@@ -126,10 +126,13 @@ check_bridges() {
     local bridge
     for bridge in docker0 podman0 cni-podman0; do
         responds_on_bridge $bridge ||
-            fail "containers on $bridge cannot reach the local resolver, so the host's resolver is as before." \
-                "The firewall must forward and masquerade their traffic to rollcall0, for example with:" \
-                $'\n'"  iptables -I FORWARD -o rollcall0 -j ACCEPT; iptables -I FORWARD -i rollcall0 -j ACCEPT" \
-                $'\n'"  iptables -t nat -I POSTROUTING -o rollcall0 -j MASQUERADE"
+            fail "containers on $bridge cannot reach the local resolver, so the host keeps its name servers.
+The firewall must forward and masquerade their traffic to rollcall0. With iptables, the rules are:
+  iptables -I FORWARD -o rollcall0 -j ACCEPT; iptables -I FORWARD -i rollcall0 -j ACCEPT
+  iptables -t nat -I POSTROUTING -o rollcall0 -j MASQUERADE
+With nftables, each forward chain that drops packets needs these, where TABLE is for example \"inet filter\":
+  nft insert rule TABLE CHAIN oifname rollcall0 accept; nft insert rule TABLE CHAIN iifname rollcall0 accept
+Also add the rules to the firewall's configuration, or containers lose DNS at its next start."
     done
 }
 

@@ -257,8 +257,9 @@ find_name_servers() {
         name_servers+=("${container_addresses[@]}")
         check_bridges
     elif has_container_engine || [ ${#name_servers[@]} -eq 0 ]; then
-        fail "the local resolver does not respond on ${container_addresses[0]}, so the host's resolver is as before." \
-            "See: journalctl -u 'rollcall-*'"
+        fail "the local resolver does not respond on ${container_addresses[0]}, so the host keeps its name servers." \
+            "A firewall must let the host send to the interface rollcall0, and accept the replies. For other causes," \
+            "see: journalctl -u 'rollcall-*'"
     fi
 }
 
@@ -417,6 +418,8 @@ refresh_resolver() {
 }
 
 command_enable() {
+    local had_name_servers='' # Release 1.1 gave containers other ones, and lacks the file.
+    [ ! -e "$resolver_name_servers" ] || had_name_servers=yes
     check_operands 0 0
     begin
     if has_identity; then
@@ -428,7 +431,9 @@ command_enable() {
     check_resolver_options
     step "point the resolver at rollcall, and verify it" enable_resolver
     conclude "Names in ${resolver_domains[0]:-} now resolve through ${name_servers[0]:-}."
-    ! has_container_engine || conclude "Restart any containers that were started before it was first enabled."
+    if has_container_engine && [ -z "$had_name_servers" ]; then
+        conclude "Restart the running containers, which keep the name servers that they started with."
+    fi
 }
 
 command_disable() {
