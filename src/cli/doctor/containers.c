@@ -244,8 +244,8 @@ static void check_engine(struct doctor *d, const struct engine *e)
                           e->name, e->servers[i], d->domain, cause.text);
         return;
     }
-    doctor_report(d, DOCTOR_OK, "%s containers get the name server %s, which resolves %s for this host", e->name, e->servers[0],
-                  d->domain);
+    doctor_report(d, DOCTOR_OK, "%s containers get the name server %s, which resolves %s for this host", e->name,
+                  e->servers[0], d->domain);
 }
 
 void doctor_containers(struct doctor *d)
