@@ -142,4 +142,4 @@ bin_PROGRAMS += rollcall
 rollcall_SOURCES = src/cli/main.c
 CLI_LIBS = libcli.a $(CLIENT_LIBS)
 rollcall_LDADD = $(CLI_LIBS) libservicefile.a libaccess.a libregistry.a libspec.a libdns.a libbase_io.a libbase.a \
-	$(LDNS_LIBS) $(JANSSON_LIBS)
+	$(LDNS_LIBS) $(JANSSON_LIBS) $(OPENSSL_LIBS)
