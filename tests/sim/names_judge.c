@@ -104,7 +104,7 @@ static void track_network(const struct names_judge *j, const struct backend *b, 
         r->uncertain_ms = w->now_ms;
 }
 
-/* Accepted: the servers miss a stranger at an address that is reused within 10 s, or while they are blind. */
+/* Accepted: the servers miss a stranger at an address that is reused within REUSE_MS, or while they are blind. */
 static void track_address(const struct names_judge *j, const struct backend *b, struct backend_record *r)
 {
     if (backend_has(b, STRANGER_ARRIVES))

@@ -355,6 +355,18 @@ def test_scope_of_ids(fleet):
     assert nodes_of(fleet[0]) == []
 
 
+def test_a_node_cannot_take_the_native_id_of_another_nodes_instance(fleet):
+    def register(n):
+        return fleet.local_cli(n, "register", "db", ADDRESSES[n], 9001, "--id=x", "--ttl=0", check=False)
+
+    fleet.start_nodes()
+    assert register(0).returncode == 0
+    assert "in use on node host0" in register(1).stderr
+    fleet[0].stop()
+    fleet[1].wait_log("event=node_left node=host0")
+    assert "in use on node host0" in register(1).stderr, "the node may only be restarting"
+
+
 def test_nodes_are_listed_backed_up_and_removed(fleet):
     fleet.start_nodes()
     fleet.register_web()
