@@ -124,7 +124,8 @@ static struct address_set addresses_of(const struct virtual_search *s, const str
 /* Any client that may register chooses these addresses, and every host will connect to them. */
 static bool is_usable(const struct pub_virtuals *t, const struct ip_endpoint *at)
 {
-    return ip_endpoint_is_ordinary(at) && bsearch(at, t->addresses, t->n, sizeof(*at), ip_endpoint_compare) == NULL;
+    bool is_virtual = t->n > 0 && bsearch(at, t->addresses, t->n, sizeof(*at), ip_endpoint_compare) != NULL;
+    return ip_endpoint_is_ordinary(at) && !is_virtual;
 }
 
 /* Adds the instance's usable addresses, which share its weight. Returns 0 or ERR_NOMEM. */
