@@ -3,7 +3,6 @@
  * No result, not even the choice between an explanation and an error, may depend on a service that the client may not
  * read. Such services are therefore removed from the lookup, and access is decided by the name alone. */
 #include "api/explain/explain.h"
-#include "control/notify/alerts.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -13,6 +12,7 @@
 #include "base/minmax.h"
 #include "base/text/cstr.h"
 #include "base/text/nearest.h"
+#include "control/notify/alerts.h"
 #include "dns/reverse.h"
 #include "model/registry/cluster/host.h"
 #include "model/registry/port_set.h"

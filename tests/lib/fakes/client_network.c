@@ -366,6 +366,9 @@ int __wrap_connect(int fd, const struct sockaddr *address, socklen_t len)
     errno = EBADF;
     if (fd < 0)
         return -1;
+    errno = ENOENT;
+    if (address->sa_family == AF_UNIX) /* No daemon of the host is running. */
+        return -1;
     struct connection *c = connection_of(fd);
     char name = address->sa_data[1];
     buf_printf(&net.attempts, "%c ", name);

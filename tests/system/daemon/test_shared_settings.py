@@ -279,7 +279,7 @@ def test_time_decides_between_versions(cluster):
     apply(c[0], "[dns]\nttl = 2\n")
     put(5, 100, 3)  # A new cluster, which has a first version, is restored from the snapshot of a lost one.
     wait_until(lambda: ttl(c[0]) == 3)
-    assert "event=shared_settings_rolled_back" in c[0].log()
+    c[0].wait_log("event=shared_settings_rolled_back")
     put(2, 200, 4)  # The other nodes have continued from an older snapshot.
     wait_until(lambda: ttl(c[0]) == 4)
     c.etcd.ctl("del", "/rollcall/settings/config/shared")
