@@ -366,11 +366,11 @@ int __wrap_connect(int fd, const struct sockaddr *address, socklen_t len)
     errno = EBADF;
     if (fd < 0)
         return -1;
+    char name = address->sa_data[1];
     errno = ENOENT;
-    if (address->sa_family == AF_UNIX) /* No daemon of the host is running. */
+    if (name < 'a' || name >= 'a' + NET_SERVERS) /* It is the socket of a daemon such as nscd, and none is running. */
         return -1;
     struct connection *c = connection_of(fd);
-    char name = address->sa_data[1];
     buf_printf(&net.attempts, "%c ", name);
     c->server = &net.servers[name - 'a'];
     c->writable_ms = fake_now_ms + c->server->stall_ms;
