@@ -28,9 +28,11 @@
 #define DOCTOR_SEARCH_MAX 1536
 #define DOCTOR_FILE_MAX   65536
 
-#define LOCAL_RESOLVER     "127.0.0.80"
-#define RESOLVER_CONFIG    ROLLCALL_CONFIG_DIR "/resolver/rollcalld.conf"
-#define RESOLVER_ADDRESSES ROLLCALL_CONFIG_DIR "/resolver/name-servers" /* exists after `rollcall resolver enable` */
+#define LOCAL_RESOLVER "127.0.0.80"
+/* Exists wherever the local resolver runs, even if only containers use it or release 1.1 has set it up. */
+#define RESOLVER_CONFIG ROLLCALL_CONFIG_DIR "/resolver/rollcalld.conf"
+/* Exists after `rollcall resolver enable` has pointed the host's own lookups to it. */
+#define RESOLVER_ADDRESSES ROLLCALL_CONFIG_DIR "/resolver/name-servers"
 
 #define RESOLVED_STUB "127.0.0.53"
 #define NSCD_ADVICE   "# File: /etc/nscd.conf\n# Then: systemctl restart nscd\nenable-cache hosts no\n"

@@ -150,15 +150,10 @@ static void add_addresses(const struct reply *r, struct buf *out)
     }
 }
 
-/* Returns the length of d->service without the domain and the dot before it. */
-static int relative_name_len(const struct doctor *d)
-{
-    return (int)(strlen(d->service) - strlen(d->domain) - 1);
-}
-
 const char *doctor_service_label(const struct doctor *d, char buffer[DOCTOR_NAME_MAX])
 {
-    snprintf(buffer, DOCTOR_NAME_MAX, "%.*s", relative_name_len(d), d->service);
+    size_t relative_len = strlen(d->service) - strlen(".") - strlen(d->domain);
+    snprintf(buffer, DOCTOR_NAME_MAX, "%.*s", (int)relative_len, d->service);
     const char *dot = strrchr(buffer, '.');
     return dot != NULL ? dot + 1 : buffer;
 }

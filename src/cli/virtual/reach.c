@@ -1,7 +1,6 @@
 #include "config.h" /* _GNU_SOURCE */
 
 #include "cli/virtual/reach.h"
-#include "platform/net/socket_address.h"
 
 #include <errno.h>
 #include <netinet/in.h>
@@ -9,6 +8,8 @@
 #include <poll.h>
 #include <sys/socket.h>
 #include <unistd.h>
+
+#include "platform/net/socket_address.h"
 
 #define REFUSAL_MS   200
 #define DISCARD_PORT 9

@@ -110,6 +110,17 @@ def test_dead_or_outdated_local_resolver_is_reported(host, name, message):
     assert "`sudo rollcall resolver enable` again" in finding["advice"]
 
 
+def test_local_resolver_does_not_pass_for_a_server(host, server):
+    host.write_setting("/resolver/rollcalld.conf", "")
+    host.list(LOCAL_RESOLVER[0])
+    host.start()
+    server(config="[dns]\ndomain = rollcall-resolver.invalid\n[forward service.local]\nupstreams = 127.0.0.1\n",
+           dns=f"{LOCAL_RESOLVER[0]}:53", options={"forward.upstreams": UPSTREAM})
+    host.server.stop()
+    finding = next(f for f in host.doctor() if f["state"] != "ok")
+    assert finding["state"] == "error" and "reaches no server" in finding["message"]
+
+
 @pytest.mark.parametrize("engine, bridge, gateway", [("docker", "docker0", DOCKER), ("podman", "podman0", PODMAN)])
 def test_server_on_the_bridge_serves_containers(host, engine, bridge, gateway):
     host.install(engine)
