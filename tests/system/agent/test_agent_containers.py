@@ -14,7 +14,7 @@ import hosts
 from agent_process import Agent
 from fake_engine import FLAVORS, FakeEngine
 from listing import alerts, listed, pairs
-from ports import free_port
+from ports import free_port, free_ports
 from scripted_target import ScriptedTarget
 from waiting import sometimes, wait_until
 
@@ -252,13 +252,14 @@ def test_new_container_is_served_once_it_listens(host):
 @pytest.mark.parametrize("health", [None, "healthy"])
 def test_the_lowest_open_port_is_served(host, health):
     address = host.engine.new_address()
+    closed, late = sorted(free_ports(2))  # Both are below the container's port, which is ephemeral.
     with socket.socket() as lower:
-        lower.bind((address, 5044))
-        web = host.engine.run("web", WEB, address=address, health=health, exposed=[5043, 5044])
+        lower.bind((address, late))
+        web = host.engine.run("web", WEB, address=address, health=health, exposed=[closed, late])
         host.start_agent()
         assert wait_until(host.served) == [(address, web.port)]
         lower.listen()
-        wait_until(lambda: host.served() == [(address, 5044)])
+        wait_until(lambda: host.served() == [(address, late)])
     assert alerts(host.server, "web") == []
 
 

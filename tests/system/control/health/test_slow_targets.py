@@ -120,9 +120,9 @@ def test_gunicorn_worker_with_a_queue(site, tmp_path):
         try:
             for _ in range(6):
                 clients.submit(load, port)
-            for output in "timeout after 2s", "HTTP 200":
-                wait_until(lambda o=output: o in str(listed(site, "web")[0]["checks"]), what=output)
-                assert n_served(site, "web") == 1
+            # The first probe times out, unless it joins the queue so early that it takes less than 2 s.
+            stays(lambda: n_served(site, "web") == 1, 8)
+            wait_until(lambda: "HTTP 200" in str(listed(site, "web")[0]["checks"]), what="a probe passes")
         finally:
             is_done.set()
     assert "grade=down" not in site.log() and not site.call("EVENTS", "web")
