@@ -23,7 +23,7 @@ import web
 from etcd_server import Etcd
 
 TITLE = "Comparison with the previous release"
-DEFAULTS = {"pairs": 11, "seconds": 0.25, "services": 3000}
+DEFAULTS = {"pairs": 31, "seconds": 0.25, "services": 3000}
 QUICK = {"pairs": 1, "seconds": 0.1, "services": 5}
 LIMIT = 1.1
 FORWARDED_NAMES = 1000
