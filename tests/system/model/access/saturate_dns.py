@@ -57,7 +57,8 @@ def fill_slots(s, pattern):
             for i in range(start, start + BATCH):
                 client.send(packet(pattern.format(i)))
             s.query(s.domain)
-        assert counter(s, "overload_rejected") > 0
+        # On a slow machine, the last queries displace overdue ones instead of being rejected.
+        assert counter(s, "overload_rejected") + counter(s, "displaced") > 0
         yield
 
 
