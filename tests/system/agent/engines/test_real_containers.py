@@ -452,7 +452,8 @@ def test_a_dead_host_leaves_dns_as_fast_as_with_rollcall_run(host):
         for address in ("10.77.0.101", "10.77.0.102", "10.77.0.103"):  # Half of the service must remain.
             host.server.redis(password=ADMIN_TOKEN).execute_command("REGISTER", "web", address, 80, "TTL", 0)
     others = host.served()
-    container, program = host.start_container("web1"), (HOST_ADDRESS, 8080)
+    host.start_container("web1", "-l rollcall.service=web -p 80")  # The server has no route to the bridge.
+    container, program = host.published("web1"), (HOST_ADDRESS, 8080)
     run = host.launch("run", "--service", "web", "--port", "8080", "--", *HTTPD_ON_THE_HOST)
     try:
         host.wait_served(*others, container, program)

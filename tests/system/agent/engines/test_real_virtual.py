@@ -36,6 +36,10 @@ def start_replica(host, name, options):
     """The container serves its own name."""
     host.start_container(name, f"-l rollcall.service=web {options}",
                          f"sh -c 'echo {name} >/www/index.html; exec httpd -f -h /www'")
+    if host.engine == "podman":
+        # Without udev, the bridge's MAC address changes as containers come and go, which cuts the others off for 10 s.
+        mac = host.shell("ip -brief link show podman0").split()[2]
+        host.shell(f"ip link set podman0 address {mac}")
 
 
 def fetch(n, client="busybox timeout 20 busybox wget -qO-"):
@@ -60,7 +64,9 @@ def test_replicas_on_random_published_ports(host):
     host.cli("network create other")
     direct = "busybox timeout 5 busybox wget -qO- http://%s:%d/ || :" % host.published("web1")
     if host.has_proxy:
-        assert collections.Counter(host.container(host.engine, fetch(6), "--network other").split()) == even
+        # The new bridge makes the loader rewrite the rules, which may restart their count between two requests.
+        replies = host.container(host.engine, fetch(6), "--network other").split()
+        assert len(replies) == 6 and set(replies) == set(names)
     else:  # Docker then isolates its networks even from each other's published ports.
         assert host.container(host.engine, direct, "--network other") == ""
 
