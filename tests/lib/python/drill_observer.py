@@ -4,6 +4,7 @@ the getaddrinfo of glibc and of musl returns on a host with a local resolver."""
 import asyncio
 import concurrent.futures
 import contextlib
+import errno
 import functools
 import http.server
 import itertools
@@ -23,6 +24,7 @@ from local_resolver import MuslClients, look_up_with_glibc
 REACH_S = 1      # A host that acknowledges nothing for this long is dead.
 RESOLVE_S = 5    # A resolver gives up on a server after this time.
 PATIENCE_S = 10  # A backend that responds within this time is slow, but works.
+CLOSED_PORT = 9
 
 
 async def exchange(kind, address, request, timeout_s):
@@ -102,6 +104,12 @@ class Observer(threading.Thread):
         self.pool = concurrent.futures.ThreadPoolExecutor(16)
         self.musl = MuslClients(resolver.directory)
         self.libraries = {"glibc": look_up_with_glibc, "musl": self.musl.look_up}
+
+    def reaches(self, address):
+        """Returns whether the host at `address` refuses a connection to a closed port."""
+        with self.host, socket.socket() as s:
+            s.settimeout(REACH_S)
+            return s.connect_ex((address, CLOSED_PORT)) == errno.ECONNREFUSED
 
     def look_up_all(self, library):
         """Records each lookup, and returns the results as resolve() does."""

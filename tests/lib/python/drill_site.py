@@ -202,6 +202,8 @@ class Site(cluster_faults.Cluster):
     def boot(self, host):
         self.note(f"{host.address} boots")
         self.hosts.plug(host.network.number)
+        # A pending ARP request can take 1 s to fail, during which the observer would take working backends for dead.
+        wait_until(lambda: self.observer.reaches(host.address))
         for instance in self.select(host=host):
             instance.start()
         host.start_agent()
