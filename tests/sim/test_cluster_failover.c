@@ -25,6 +25,7 @@ struct fixture {
     uint64_t renew_us;
     const char *check; /* For CHECKED_AND_RENEWED, and optionally with is_kept. */
     bool is_kept;      /* For RENEWED: each instance has a keeper, and a tag of its own. */
+    bool is_patient;   /* For RENEWED: RENEW_TIMEOUT is 30 s instead of 10 s. */
     unsigned hanging, refusing;
     bool is_cut[OTHER_HOST + 1];
     unsigned loss_permille;
@@ -83,7 +84,7 @@ static void send_register(struct fixture *f, unsigned k, enum kind kind)
         in.bound = ATTRIBUTE_FLAG_SET;
     } else if (kind == RENEWED) {
         in.lease_ms = 30000;
-        in.renew_timeout = "10";
+        in.renew_timeout = f->is_patient ? "30" : "10";
         if (f->is_kept) {
             in.holder = id;
             in.keeper = keeper;
@@ -663,6 +664,21 @@ static void all_clients_fall_silent_without_etcd(struct fixture *f)
     must(keeps_serving(f, 60000, ALL));
 }
 
+/* After an election, only half of a lease may remain, which is less than this RENEW_TIMEOUT. */
+static void silent_clients_outlast_elections(struct fixture *f)
+{
+    f->is_kept = f->is_patient = true;
+    begin(f, RENEWED, remote);
+    f->renewing = 0;
+    for (unsigned k = 0; k < 50; k++) {
+        etcd_model_set_quorum(f->t.nodes.etcd, false);
+        run(f, 1000 + rng_below(&f->t.rng, 1500));
+        etcd_model_set_quorum(f->t.nodes.etcd, true);
+        run(f, 15000 + rng_below(&f->t.rng, 10000));
+    }
+    must(serves_after(f, 30000, ALL));
+}
+
 /* No scan runs in between, so nothing has probed the port again. */
 static void verdict_ends_once_it_is_stored(struct fixture *f)
 {
@@ -742,6 +758,7 @@ static const struct scenario {
     SCENARIO(downtime_does_not_count),
     SCENARIO(host_dies_without_etcd),
     SCENARIO(all_clients_fall_silent_without_etcd),
+    SCENARIO(silent_clients_outlast_elections),
     SCENARIO(verdict_ends_once_it_is_stored),
     SCENARIO(last_checked_host_dies_without_etcd),
     SCENARIO(recovery_raises_no_alert),

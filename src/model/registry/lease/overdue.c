@@ -30,7 +30,8 @@ bool overdue_restart(struct entry *e, uint64_t now_ms)
     c->renew_timeout_ms = renew_timeout_ms(e->pub.spec);
     c->is_overdue = false;
     c->renewed_ms = e->pub.is_silent ? now_ms : 0;
-    c->supported_ms = 0;
+    if (c->supported_ms != 0) /* The lease must last until the client counts as silent again. */
+        c->supported_ms = c->renewed_ms;
     if (c->renew_timeout_ms == 0)
         return ends_suspicion;
     c->renew_by_ms = now_ms + c->renew_timeout_ms;

@@ -25,6 +25,15 @@ uint64_t silence_renewed_ms(const struct entry *e)
     return e->pub.deadline_ms - MIN(granted_ms, e->pub.deadline_ms);
 }
 
+/* Returns when `percent` of `limit_ms` has passed without a renewal. A pause of this node rejects renewals, so the
+ * count restarts at its end. Only half of the lease may remain then, and the limit must not outlast that. */
+static uint64_t unrenewed_at_ms(const struct instance *i, uint64_t renewed_ms, uint64_t limit_ms, unsigned percent)
+{
+    uint64_t resumed_ms = const_service_entry_of(i->service)->registry->resumed_ms;
+    uint64_t limit_after_pause_ms = MIN(limit_ms, i->spec->lease_ms / 2);
+    return MAX(renewed_ms + limit_ms * percent / 100, resumed_ms + limit_after_pause_ms * percent / 100);
+}
+
 uint64_t silence_due_ms(const struct entry *e)
 {
     const struct instance_spec *d = e->pub.spec;
@@ -40,8 +49,7 @@ uint64_t silence_due_ms(const struct entry *e)
     uint64_t limit_ms = d->lease_ms;
     if (renew_timeout_ms(d) != 0)
         limit_ms = MIN(limit_ms, renew_timeout_ms(d));
-    uint64_t since_ms = MAX(silence_renewed_ms(e), service_of(e)->registry->resumed_ms); /* A pause rejects renewals. */
-    return since_ms + limit_ms * PROBE_PERCENT / 100;
+    return unrenewed_at_ms(&e->pub, silence_renewed_ms(e), limit_ms, PROBE_PERCENT);
 }
 
 /* Returns the value of SILENT, which says how the server can confirm the instance. */
@@ -99,8 +107,7 @@ uint64_t silence_limit_ms(const struct instance *i)
     bool is_own_and_kept = i->owner == NULL && spec_has_keeper(i->spec);
     if (!is_own_and_kept || !i->is_silent || i->checks == NULL)
         return UINT64_MAX;
-    uint64_t since_ms = MAX(i->checks->renewed_ms, const_service_entry_of(i->service)->registry->resumed_ms);
-    return since_ms + (uint64_t)i->spec->lease_ms * SILENT_PERCENT / 100;
+    return unrenewed_at_ms(i, i->checks->renewed_ms, i->spec->lease_ms, SILENT_PERCENT);
 }
 
 void suspicion_event(struct registry *r, const struct event *ev, uint64_t now_ms)
