@@ -132,6 +132,13 @@ void lifecycle_orphaned(struct container_lifecycle *l, uint64_t now_ms)
         l->orphan_until_ms = now_ms + LIFECYCLE_ORPHAN_MS;
 }
 
+void lifecycle_removed(struct container_lifecycle *l, uint64_t now_ms)
+{
+    l->is_inspected = false;
+    l->has_port = false;
+    lifecycle_orphaned(l, now_ms);
+}
+
 void lifecycle_advance(struct container_lifecycle *l, uint64_t now_ms)
 {
     if (now_ms >= l->starting_until_ms)

@@ -41,7 +41,7 @@ struct container_lifecycle { /* initially zero */
     uint64_t waiting_since_ms, probed_ms;
 
     uint64_t starting_until_ms; /* the end of the start allowance, or 0 once it is over */
-    uint64_t orphan_until_ms;   /* 0 while the engine answers */
+    uint64_t orphan_until_ms;   /* 0 while the engine answers and knows the container */
 };
 
 struct lifecycle_verdict {
@@ -71,6 +71,9 @@ void lifecycle_probed(struct container_lifecycle *l, enum port_state result, uin
 struct dual_stack dual_stack_update(struct dual_stack known, struct dual_stack results);
 /* Notes that the engine has stopped answering. The next inspection ends that state. */
 void lifecycle_orphaned(struct container_lifecycle *l, uint64_t now_ms);
+/* Notes that the engine has removed the container. That ends the probes, and the container is abandoned after
+ * LIFECYCLE_ORPHAN_MS. Until then, lifecycle_is_crash can still judge its exit. */
+void lifecycle_removed(struct container_lifecycle *l, uint64_t now_ms);
 /* Ends a drain or a start allowance that has lasted too long. Call it before lifecycle_verdict. */
 void lifecycle_advance(struct container_lifecycle *l, uint64_t now_ms);
 /* Returns whether the container has been without its engine for too long, and must be removed. */

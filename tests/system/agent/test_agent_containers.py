@@ -214,6 +214,26 @@ def test_a_container_that_is_removed_before_its_inspection_has_crashed(host):
     wait_until(lambda: alerts(host.server, "web") == ["crashed", "service_down"], 20)
 
 
+@every_flavor
+def test_a_removal_that_overtakes_the_exit_event_hides_no_crash(host):
+    host.start_agent()
+    host.catch_up()
+    codes = {"job": 0, "web": 1, "new": 1}
+    containers = {name: host.engine.run(name, {"rollcall.service": name}, starts=name != "new") for name in codes}
+    host.catch_up()
+    assert host.served("job") and host.served("web")
+    for container in containers.values():
+        container.remove()
+        host.engine.send(container, "start")  # It is as late as the exit event, and causes an inspection.
+    wait_until(lambda: not host.served("job") and not host.served("web"))
+    host.catch_up()
+    for name, code in codes.items():
+        containers[name].exit(code=code)
+    for name in "web", "new":
+        wait_until(lambda: alerts(host.server, name) == ["crashed", "service_down"], 20)
+    assert alerts(host.server, "job") == [] and not any(listed(host.server, name) for name in codes)
+
+
 def test_an_early_exit_is_a_crash_if_the_engine_always_restarts(host):
     host.start_agent()
     stopped, web = (host.engine.run(name, {"rollcall.service": name}, restart="always") for name in ("stopped", "web"))

@@ -192,6 +192,27 @@ static void end_exited_run(struct container *c)
     end_run(c);
 }
 
+/* A killed container is drained already. Only an inspection tells `docker kill` from `docker rm --force`. */
+static bool may_be_forced_removal(const struct container *c)
+{
+    return lifecycle_was_killed(&c->lifecycle) && !c->state.is_auto_removed;
+}
+
+/* Withdraws a container that the engine no longer knows. That answer can overtake the exit event, which alone tells of
+ * a crash. Returns true if the container should be kept for that event. */
+static bool await_exit_event(struct container *c)
+{
+    if (c->is_put)
+        c->is_unseen = !may_be_forced_removal(c);
+    if (!c->is_unseen || c->translation.spec == NULL)
+        return false;
+    withdraw(c);
+    port_probe_cancel(&c->probe);
+    lifecycle_removed(&c->lifecycle, clock_mono_ms());
+    settle(c);
+    return true;
+}
+
 static void remove_container(struct container *c)
 {
     withdraw(c);
@@ -471,7 +492,7 @@ static void on_inspected(struct inspection *i, int rc, const char *reason)
 
     bool is_wanted = true;
     if (rc == ERR_NOTFOUND)
-        is_wanted = false;
+        is_wanted = await_exit_event(c);
     else if (rc != 0)
         retry_inspection(c, reason);
     else if (!c->has_exited && c->engine->state == ENGINE_UP)
@@ -558,10 +579,8 @@ void container_handle_event(struct container *c, const struct api_event *event)
         c->is_unseen = false;
         lifecycle_signaled(&c->lifecycle, event, time_of(event));
     } else if (event->action == API_EXITED && lifecycle_is_current(&c->lifecycle, event->time_s)) {
-        /* A killed container is drained already. Only an inspection tells `docker kill` from `docker rm --force`. */
-        bool may_be_removal = lifecycle_was_killed(&c->lifecycle) && !c->state.is_auto_removed;
         c->state.exit_status = event->exit_status;
-        if (!may_be_removal)
+        if (!may_be_forced_removal(c))
             end_exited_run(c);
         c->has_exited = true;
     }
