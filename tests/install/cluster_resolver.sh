@@ -183,7 +183,7 @@ install_old() { succeeds on d sh -ec 'dpkg --purge rollcall-client rollcall-serv
 
 part_upgrade() {
     release=$(on a sh -c 'dpkg-deb --field /srv/old/rollcall-client_*.deb Version' | cut -d . -f 1,2 | tr . _)
-    refresh a b c # Until its timer runs, a server tells hosts only of the servers that joined before it.
+    refresh a b c # Until its timer runs, a server reports only the servers that joined before it.
     owners='static resolvconf network-manager systemd-resolved'
     [ "$release" = 1_0 ] || owners="$owners dhclient" # dhclient overwrote the set-up of 1.0.
     for owner in $owners; do

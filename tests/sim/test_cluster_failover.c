@@ -679,6 +679,23 @@ static void silent_clients_outlast_elections(struct fixture *f)
     must(serves_after(f, 30000, ALL));
 }
 
+/* The restart stops the RENEW_TIMEOUT, so only the lease tells that the clients are silent. */
+static void silent_clients_outlast_a_restart_and_an_election(struct fixture *f)
+{
+    f->is_kept = true;
+    begin(f, RENEWED, remote);
+    f->renewing = 0;
+    node_leave(node(f, 0));
+    run(f, 3000);
+    node_start(node(f, 0));
+    must(serves_after(f, 3000, ALL));
+    must(keeps_serving(f, 7000 + rng_below(&f->t.rng, 20000), ALL));
+    etcd_model_set_quorum(f->t.nodes.etcd, false);
+    must(keeps_serving(f, 3000, ALL));
+    etcd_model_set_quorum(f->t.nodes.etcd, true);
+    must(keeps_serving(f, 60000, ALL));
+}
+
 /* No scan runs in between, so nothing has probed the port again. */
 static void verdict_ends_once_it_is_stored(struct fixture *f)
 {
@@ -759,6 +776,7 @@ static const struct scenario {
     SCENARIO(host_dies_without_etcd),
     SCENARIO(all_clients_fall_silent_without_etcd),
     SCENARIO(silent_clients_outlast_elections),
+    SCENARIO(silent_clients_outlast_a_restart_and_an_election),
     SCENARIO(verdict_ends_once_it_is_stored),
     SCENARIO(last_checked_host_dies_without_etcd),
     SCENARIO(recovery_raises_no_alert),

@@ -59,7 +59,8 @@ static void extend_ttl_checks(struct registry *r, struct entry *e)
     for (size_t i = 0; i < instance_n_checks(&e->pub); i++) {
         struct check_state *c = &e->pub.checks->states[i];
         const struct check_spec *spec = &e->pub.checks->specs[i];
-        uint64_t earliest_ms = r->resumed_ms + (spec->is_delegated ? CHECK_CONTEST_MS : spec->interval_ms / 2);
+        uint64_t remainder_ms = spec->is_delegated ? CHECK_CONTEST_MS : remainder_after_pause_ms(spec->interval_ms);
+        uint64_t earliest_ms = r->resumed_ms + remainder_ms;
         if (c->expiry_ms < earliest_ms)
             c->expiry_ms = earliest_ms;
     }
@@ -73,7 +74,7 @@ void entry_extend_after_pause(struct registry *r, struct entry *e, struct effect
     uint64_t duration_ms = e->pub.spec->lease_ms;
     if (e->is_shortened)
         duration_ms = r->options.session_grace_ms;
-    uint64_t earliest_ms = r->resumed_ms + duration_ms / 2 + lease_slack(r, e);
+    uint64_t earliest_ms = r->resumed_ms + remainder_after_pause_ms(duration_ms) + lease_slack(r, e);
     if (old_ms < earliest_ms) {
         e->pub.deadline_ms = earliest_ms;
         lease_changed(out, e, old_ms);

@@ -15,6 +15,11 @@ uint64_t lease_slack(const struct registry *r, const struct entry *e);
 /* Restarts the lease and any RENEW_TIMEOUT, unbinds a closed session, and appends EFFECT_LEASE if the deadline has
  * moved. `is_shortened` caps the lease at the session grace period. Does not write to the store. */
 void lease_renew(struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms, struct effects *out);
+/* Returns how much of a lease or of a TTL check's duration is guaranteed to remain when a pause of this node ends. */
+static inline uint64_t remainder_after_pause_ms(uint64_t duration_ms)
+{
+    return duration_ms / 2;
+}
 /* Makes up for this node's last pause, in which it rejected all renewals. From the end of the pause, a locally owned
  * instance gets at least half of its lease, a full RENEW_TIMEOUT and, unless it is critical, half of each TTL check's
  * duration. Appends EFFECT_LEASE if the deadline has moved. */

@@ -30,7 +30,7 @@ uint64_t silence_renewed_ms(const struct entry *e)
 static uint64_t unrenewed_at_ms(const struct instance *i, uint64_t renewed_ms, uint64_t limit_ms, unsigned percent)
 {
     uint64_t resumed_ms = const_service_entry_of(i->service)->registry->resumed_ms;
-    uint64_t limit_after_pause_ms = MIN(limit_ms, i->spec->lease_ms / 2);
+    uint64_t limit_after_pause_ms = MIN(limit_ms, remainder_after_pause_ms(i->spec->lease_ms));
     return MAX(renewed_ms + limit_ms * percent / 100, resumed_ms + limit_after_pause_ms * percent / 100);
 }
 
