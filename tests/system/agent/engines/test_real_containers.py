@@ -245,6 +245,9 @@ def test_a_crashed_container_is_removed(host):
 
 
 def test_only_a_crash_raises_an_alert(host):
+    def crashed():
+        return [event["reason"].split()[1] for event in host.rows("EVENTS", "web") if event["event"] == "crashed"]
+
     fails_on_hangup = "sh -c 'trap \"exit 3\" HUP; httpd -p 80; while sleep 0.1; do :; done'"
     ends = [("", "kill", True), ("--rm", "kill", True), ("", "kill --signal HUP", True), ("", "stop -t 1", False),
             ("--rm", "stop -t 1", False), ("", "rm --force", False)]
@@ -253,8 +256,9 @@ def test_only_a_crash_raises_an_alert(host):
         host.wait_served(host.start_container(f"web{number}", f"{options} {option}", fails_on_hangup))
         host.cli(f"{command} web{number}")
         wait_until(lambda: host.instances() == [])
-        crashed = [event["reason"].split()[1] for event in host.rows("EVENTS", "web") if event["event"] == "crashed"]
-        assert (f"web{number}" in crashed) == is_crash, (option, command)
+        if is_crash:  # A removed container may leave DNS before the engine reports its exit.
+            wait_until(lambda: f"web{number}" in crashed(), what=f"the crash by {command} {option}")
+    assert set(crashed()) == {f"web{number}" for number, (_, _, is_crash) in enumerate(ends) if is_crash}
 
 
 def test_a_crash_loop_keeps_its_alert(host):
