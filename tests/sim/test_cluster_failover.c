@@ -679,7 +679,7 @@ static void silent_clients_outlast_elections(struct fixture *f)
     must(serves_after(f, 30000, ALL));
 }
 
-/* The restart stops the RENEW_TIMEOUT, so only the lease tells that the clients are silent. */
+/* The restart stops the RENEW_TIMEOUT, so only the lease shows that the clients are silent. */
 static void silent_clients_outlast_a_restart_and_an_election(struct fixture *f)
 {
     f->is_kept = true;

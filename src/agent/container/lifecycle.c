@@ -31,6 +31,8 @@ static void drain_if_signaled(struct container_lifecycle *l)
     l->drain_until_ms = l->signal_ms + 1000 * (uint64_t)l->state.stop_timeout_s + LIFECYCLE_DRAIN_GRACE_MS;
     if (l->signal != API_SIGKILL || l->state.stop_signal == API_SIGKILL)
         l->was_asked_to_stop = true;
+    else
+        l->was_sent_sigkill = true;
 }
 
 void lifecycle_signaled(struct container_lifecycle *l, const struct api_event *event, uint64_t sent_ms)
@@ -49,7 +51,7 @@ void lifecycle_signaled(struct container_lifecycle *l, const struct api_event *e
 
 bool lifecycle_was_killed(const struct container_lifecycle *l)
 {
-    return l->drain_until_ms != 0 && !l->was_asked_to_stop;
+    return l->was_sent_sigkill && !l->was_asked_to_stop;
 }
 
 /* Returns true for the status of a process that one of the usual stop signals has ended. */

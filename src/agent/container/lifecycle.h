@@ -30,6 +30,7 @@ struct container_lifecycle { /* initially zero */
     uint64_t signal_ms;
     uint64_t unnamed_signal_until_ms; /* set by a signal that Podman has sent */
     bool was_asked_to_stop;           /* by a stop signal other than SIGKILL */
+    bool was_sent_sigkill;            /* This outlasts the drain, because a busy engine reports the exit late. */
     uint64_t drain_until_ms;          /* 0 if it is not draining */
 
     bool has_port; /* It has a TCP port that the agent may probe. */

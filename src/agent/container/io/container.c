@@ -192,13 +192,13 @@ static void end_exited_run(struct container *c)
     end_run(c);
 }
 
-/* A killed container is drained already. Only an inspection tells `docker kill` from `docker rm --force`. */
+/* A killed container is drained already. Only an inspection distinguishes `docker kill` from `docker rm --force`. */
 static bool may_be_forced_removal(const struct container *c)
 {
     return lifecycle_was_killed(&c->lifecycle) && !c->state.is_auto_removed;
 }
 
-/* Withdraws a container that the engine no longer knows. That answer can overtake the exit event, which alone tells of
+/* Withdraws a container that the engine no longer knows. That answer can overtake the exit event, which alone reports
  * a crash. Returns true if the container should be kept for that event. */
 static bool await_exit_event(struct container *c)
 {
@@ -443,7 +443,7 @@ static bool apply(struct container *c, const struct inspection *i)
     }
     if (c->is_unseen && i->may_have_crashed)
         translate(c, i);
-    if (c->is_unseen && c->state.is_waiting) { /* No event tells of a failed start, but each listing inspects it. */
+    if (c->is_unseen && c->state.is_waiting) { /* No event reports a failed start, but each listing inspects it. */
         settle(c);
         return true;
     }

@@ -217,6 +217,20 @@ static void test_stop_is_no_crash(void **state)
     assert_false(lifecycle_was_killed(&l) || lifecycle_is_crash(&l, 137, false, T0_MS));
 }
 
+/* The engine or the agent may be slow, and the exit must still be recognized as that of `docker rm --force`. */
+static void test_kill_is_remembered_after_its_drain(void **state)
+{
+    struct container_lifecycle l = served(CHECK_NONE);
+    send_signal(&l, API_SIGKILL, 101);
+    lifecycle_advance(&l, T0_MS + 60000);
+    assert_true(lifecycle_was_killed(&l));
+
+    struct api_state restarted = running;
+    restarted.started_s = 200;
+    lifecycle_inspected(&l, &restarted, true, T0_MS + 61000);
+    assert_false(lifecycle_was_killed(&l));
+}
+
 static void test_sigkill_under_podman_needs_a_recent_event(void **state)
 {
     struct container_lifecycle l = served(CHECK_NONE);
@@ -275,6 +289,7 @@ int main(void)
         cmocka_unit_test(test_start_allowance),
         cmocka_unit_test(test_optional_port_that_stays_closed),
         cmocka_unit_test(test_stop_is_no_crash),
+        cmocka_unit_test(test_kill_is_remembered_after_its_drain),
         cmocka_unit_test(test_sigkill_under_podman_needs_a_recent_event),
         cmocka_unit_test(test_healthcheck_cannot_vouch_after_a_restart_of_the_owner),
         cmocka_unit_test(test_several_ports_are_probed_despite_a_healthcheck),
