@@ -77,6 +77,12 @@ has_own_resolver() { # UPSTREAM
     fails prints . on d sh -c 'grep -Rls "rollcall resolver\|10\.0\.0\.[123]$" /etc/resolv* /etc/dhcp* \
         /etc/NetworkManager /etc/systemd/resolved.conf.d /etc/systemd/network /lib/resolvconf; pgrep -x rollcalld'
 }
+# Lookups fail for a moment whenever systemd-resolved reloads or restarts.
+refresh_d_without_a_reload() {
+    succeeds on d journalctl -q --cursor-file /srv/cursor
+    refresh d
+    fails prints '\(Reloading\|Stopping\) .*Network Name Resolution' on d journalctl -q --cursor-file /srv/cursor
+}
 
 test_owner() {
     heading "an application host with $1"
@@ -88,6 +94,8 @@ test_owner() {
     [ "$1" = systemd-resolved ] || succeeds prints kept.service.local on d getent hosts 10.0.0.50
     succeeds on d rollcall doctor web
     succeeds prints '^127.0.0.80:53$' on d sh -c "ss -Hlnptu | awk '/rollcalld/ { print \$5 }' | sort -u | xargs"
+    succeeds on d rm -f /etc/rollcall/resolver/applied # as if the servers had changed
+    refresh_d_without_a_reload
 
     upstream=$gateway
     if [ "$1" != static ]; then
@@ -202,7 +210,7 @@ upgrade_from_1_1() { # OWNER
     look_up_on_d
     succeeds on d sh -c "$apt install /srv/rollcall-client_*.deb /srv/rollcall-server-core_*.deb"
     succeeds on d sh -c '[ /proc/$(systemctl show -P MainPID rollcall-resolver)/exe -ef /usr/sbin/rollcalld ]'
-    refresh d
+    refresh_d_without_a_reload
     on d cat /etc/resolv.conf | succeeds cmp - "$work/resolv.conf"
     fails on d cat /srv/failures
 

@@ -178,7 +178,8 @@ restore_networkd_servers() {
     done
 }
 
-# After a few restarts in a row, systemd would refuse to start it again.
+# It closes its sockets meanwhile, so lookups fail for a moment. After a few restarts in a row, systemd would refuse to
+# start it again.
 reload_resolved() {
     systemctl reset-failed systemd-resolved
     systemctl try-reload-or-restart systemd-resolved
@@ -192,7 +193,7 @@ with_dhcpcd_hook() {
 configure_owner() { # OWNER
     if [ "$1" = resolved ]; then
         print_resolved_drop_in | put $resolved_drop_in 644
-        reload_resolved
+        stamps=$resolver_dir when_changed loaded $resolved_drop_in -- reload_resolved
         hide_networkd_servers
         return
     fi
@@ -355,7 +356,7 @@ warn_without_own_servers() {
 
 undo_resolver() {
     [ -e "$resolver_owner" ] || return 0
-    rm -f "$resolver_verified" "$resolver_dir/applied" "$resolver_name_servers"
+    rm -f "$resolver_verified" "$resolver_dir"/{applied,loaded} "$resolver_name_servers"
     restore_owner "$(cat "$resolver_owner")"
     stop_local_resolver
     rm "$resolver_owner"
@@ -387,7 +388,7 @@ enable_resolver() {
     put "$resolver_owner" 644 <<<"$owner"
     start_local_resolver
     find_name_servers
-    rm -f "$resolver_dir/applied"
+    rm -f "$resolver_dir"/{applied,loaded}
     when_plan_changed switch_resolver
     verify_resolver "$names"
     on_failure=:
