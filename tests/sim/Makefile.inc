@@ -1,8 +1,6 @@
 # Simulations run scenarios on a virtual clock and compare the results with text transcripts.
 sim_tests = \
-	tests/sim/test_cluster \
 	tests/sim/test_cluster_checks \
-	tests/sim/test_cluster_failover \
 	tests/sim/test_cluster_node \
 	tests/sim/test_cluster_overrides \
 	tests/sim/test_cluster_scenarios \
@@ -14,8 +12,9 @@ sim_tests = \
 	tests/sim/test_registry \
 	tests/sim/test_registry_random \
 	tests/sim/test_registry_shared
-check_PROGRAMS += $(sim_tests)
+check_PROGRAMS += $(sim_tests) tests/sim/test_cluster tests/sim/test_cluster_failover
 TESTS += $(sim_tests)
+slow_tests += tests/sim/test_cluster$(EXEEXT) tests/sim/test_cluster_failover$(EXEEXT)
 EXTRA_DIST += tests/sim/cluster tests/sim/cluster_node tests/sim/registry
 
 tests_sim_test_registry_SOURCES = tests/sim/test_registry.c $(heap) tests/sim/transcript.c \

@@ -2,6 +2,8 @@
 LDADD = $(PURE_LIBS) $(CMOCKA_LIBS)
 
 unit_tests =
+# Programs that contrib/test leaves out without --all. Like etcd_tests, they need $(EXEEXT).
+slow_tests =
 include tests/unit/base/Makefile.inc
 include tests/unit/dns/Makefile.inc
 include tests/unit/model/spec/Makefile.inc
@@ -34,4 +36,4 @@ include tests/unit/cli/Makefile.inc
 include tests/unit/agent/Makefile.inc
 
 check_PROGRAMS += $(unit_tests)
-TESTS += $(unit_tests)
+TESTS += $(slow_tests) $(unit_tests)

@@ -265,6 +265,7 @@ def names_of(service, ids):
     return [*(f"_{service}._{tag}" for tag in ("tcp", *TAGS)), *(label + service for label in labels)]
 
 
+@pytest.mark.extended
 def test_random_registry_is_exported_as_dns_serves_it(server):
     services = {f"s{n}": [f"i{k}" for k in random.sample(range(9), random.randrange(1, 7))] for n in range(20)}
     s = server(config="".join(map(random_section, services)))

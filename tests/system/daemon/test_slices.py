@@ -74,6 +74,7 @@ def test_check_result_overtakes_other_requests(server, interface):
     assert 0 < instance(s, "db", "db1")["revision"] - before <= WRITES_PER_ITERATION + 1
 
 
+@pytest.mark.extended
 def test_long_responses_are_complete_and_take_many_iterations(server):
     s = server(options={"server.log_level": "warn"})
     fill(s, 5000)
@@ -103,6 +104,7 @@ def test_long_responses_are_complete_and_take_many_iterations(server):
 
 
 @pytest.mark.no_sanitizer  # It encodes 150 MB.
+@pytest.mark.extended
 def test_slow_readers_use_bounded_memory_and_block_no_other_client(server):
     s = server(options={"server.log_level": "warn"})
     fill(s, 10000)
@@ -120,6 +122,7 @@ def test_slow_readers_use_bounded_memory_and_block_no_other_client(server):
 
 
 @pytest.mark.invariant
+@pytest.mark.extended
 def test_list_survives_changes_and_an_upgrade(server):
     s = server(**addresses())
     fill(s, 10000)  # more than the socket buffers hold

@@ -178,6 +178,7 @@ def test_idle_workers_do_not_delay_reclamation(server):
 LEASES = 100
 
 
+@pytest.mark.extended
 def test_server_recovers_from_suspension_under_load(server):
     """Suspends the server for longer than the leases, under continuous updates, renewals and queries."""
     s = server(options={"server.workers": 2}, env=MEASURED)

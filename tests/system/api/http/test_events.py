@@ -99,6 +99,7 @@ def test_stream_is_filtered_by_token_permissions(server, tmp_path):
     assert len(EventStream(s, token="operator-1234").until_live()) == 3
 
 
+@pytest.mark.extended
 def test_idle_streams_use_little_memory_and_cpu(server):
     n = 2000
     s = server(options={"http.clients": n + 10, "http.clients_per_address": n + 10}, env=MEASURED)

@@ -302,6 +302,7 @@ def variants(api, schema, name):
         yield from (({"k": v}, is_sample) for v, is_sample in variants(api, schema["additionalProperties"], name))
 
 
+@pytest.mark.extended
 def test_server_rejects_what_the_schema_rejects(api):
     assert len(BODIES) == sum("requestBody" in operation for operation in api.operations.values())
     api.call(REGISTER, WEB)

@@ -214,6 +214,7 @@ def test_expensive_requests_do_not_starve_other_clients(server):
         c.close()
 
 
+@pytest.mark.extended
 def test_closing_a_large_session_does_not_stall_the_server(server):
     """All ten thousand leases are shortened to the grace period."""
     s = server()
@@ -296,6 +297,7 @@ def many_descriptors():
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
+@pytest.mark.extended
 def test_ten_thousand_idle_connections(server, many_descriptors):
     n = 10000
     if many_descriptors < 1.7 * n:

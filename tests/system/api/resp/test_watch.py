@@ -1,5 +1,7 @@
 """WATCH over sockets: snapshot, stream, resumption, slow readers, many watchers."""
 
+import pytest
+
 from listing import pairs
 from memory import MEASURED, resident_kb
 from resp_client import Push, RespClient
@@ -115,6 +117,7 @@ def test_resuming_beyond_the_history_and_after_a_restart_gives_a_snapshot(server
         assert [(f["type"], f["id"]) for f in frames] == [("snapshot", "new")]
 
 
+@pytest.mark.extended
 def test_large_snapshot_while_the_registry_changes(server):
     """The snapshot exceeds the reply limit of 8 MiB. The watcher's final state must match the registry."""
     s = server(options={"registry.history": 100000})
@@ -151,6 +154,7 @@ def churn(s, n, port=1000):
     p.execute()
 
 
+@pytest.mark.extended
 def test_watcher_that_does_not_read_is_dropped(server):
     s = server(options={"registry.history": 1000}, env=MEASURED)
     slow, good = connect(s, receive_buffer=4096), connect(s)

@@ -76,6 +76,7 @@ def test_slow_instances_are_served(site):
         wait_until(lambda: n_served(site, "web") == 2)
 
 
+@pytest.mark.extended
 def test_pause_empties_neither_a_service_nor_a_tag(site):
     with Backend("http") as paused, Backend("http") as replica:
         site.add("sole", "127.0.0.1", paused.port)
@@ -106,6 +107,7 @@ def gunicorn(directory):
                 process.send_signal(signal.SIGQUIT)
 
 
+@pytest.mark.extended
 def test_gunicorn_worker_with_a_queue(site, tmp_path):
     """Six clients keep requests of 0.5 s waiting, so every probe waits for 3 s."""
     is_done = threading.Event()

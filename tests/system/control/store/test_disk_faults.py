@@ -194,6 +194,7 @@ def test_disk_fault_at_startup(faulty):
 
 
 @pytest.mark.seconds(300)
+@pytest.mark.extended
 def test_kills_while_the_disk_fails():
     number = choose_seed()
     server, disk = faulty_server(number)
@@ -202,6 +203,7 @@ def test_kills_while_the_disk_fails():
 
 
 @pytest.mark.seconds(300)
+@pytest.mark.extended
 def test_power_failures():
     """Part of the unsynced data is lost, which must not include any acknowledged write."""
     number = choose_seed()

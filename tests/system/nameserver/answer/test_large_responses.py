@@ -47,6 +47,7 @@ def test_thousand_srv_with_addresses_past_offset_16383(server):
 
 
 @pytest.mark.parametrize("rdtype", ["SRV", "A"])
+@pytest.mark.extended
 def test_rrset_over_64_kib_returns_rotating_subsets(server, rdtype):
     s = server(options={"server.workers": 1, "dns.answer": "all"})
     register(s, "huge", 6000)

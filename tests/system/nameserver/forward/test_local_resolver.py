@@ -42,6 +42,7 @@ def first_addresses(s, count=600):
     ({f"{NETWORK}21": 1, "10.2.0.1": 1}, [], 1),
     ({f"{NETWORK}21": 1, f"{NETWORK}22": 1, "10.2.0.1": 1}, [f"{NETWORK}22"], 5 / 7),
 ], ids=["weights", "regions", "spillover"])
+@pytest.mark.extended
 def test_shares_are_those_of_the_servers(site, instances, failed, share):
     servers, local, _ = site
     for address, weight in instances.items():

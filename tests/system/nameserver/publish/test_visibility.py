@@ -93,6 +93,7 @@ def test_replaced_registrations(client):
 
 
 @pytest.mark.seconds(300)
+@pytest.mark.extended
 def test_alternating_register_and_deregister(client):
     def write(i):
         if i % 2 == 0:

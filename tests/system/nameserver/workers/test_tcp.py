@@ -142,6 +142,7 @@ def open_idle(host, port, n, addresses=50):
 
 
 @pytest.mark.seconds(300)
+@pytest.mark.extended
 def test_ten_thousand_idle_connections(server, files):
     n = min(10000, files - 200)
     s = server(options={"server.workers": 2, "dns.tcp_clients": 1000,

@@ -75,6 +75,7 @@ def is_open(sock):
 @pytest.mark.parametrize("name, token", [
     *((name, VICTIM) for name in ("http", "https", "tcp", "tls", "unix")), ("http", None), ("tcp", None),
     *(pytest.param(name, None, marks=pytest.mark.soak) for name in ("https", "tls", "unix"))])
+@pytest.mark.extended
 def test_floods_do_not_affect_a_writer(server, pki, tmp_path, name, token):
     ca, options = pki
     tokens = write_secret(tmp_path / "tokens", f"victim {VICTIM} write=web\nother {OTHER} write=other\n")
