@@ -26,19 +26,13 @@ def documented_resources():
     return [cell for cell in cells if cell != "Resource"]
 
 
-def as_parameter(saturator):
-    marks = []
-    if saturator.in_cluster:
-        marks.append(pytest.mark.extended)
-    return pytest.param(saturator, id=saturator.fill.__name__, marks=marks)
-
-
 def test_every_resource_has_a_saturator():
     covered = {resource for saturator in SATURATORS for resource in saturator.resources}
     assert covered == set(documented_resources())
 
 
-@pytest.mark.parametrize("saturator", map(as_parameter, SATURATORS))
+@pytest.mark.extended
+@pytest.mark.parametrize("saturator", SATURATORS, ids=lambda saturator: saturator.fill.__name__)
 def test_bystander_is_unaffected(saturator, server, request, tmp_path):
     with Upstream(saturator.upstream or found) as upstream:
         options = {"access.tokens": token_file(tmp_path, **TOKENS), "forward.upstreams": upstream.address,
