@@ -213,6 +213,7 @@ upgrade_from_1_1() { # OWNER
     refresh_d_without_a_reload
     on d cat /etc/resolv.conf | succeeds cmp - "$work/resolv.conf"
     fails on d cat /srv/failures
+    [ "$1" != systemd-resolved ] || test_new_domain
 
     reboot_d "$1"
     eventually resolves d www.example.com $gateway
@@ -224,6 +225,20 @@ upgrade_from_1_1() { # OWNER
     succeeds on d rollcall cluster leave
     has_own_resolver $gateway
     discard_d
+}
+
+# Without a route, systemd-resolved would also ask the link's name server, and take the first response.
+test_new_domain() {
+    succeeds on d systemctl stop queries
+    for host in a b c; do
+        succeeds on $host sh -ec "printf '[forward lab.example.com]\nupstreams = $second_upstream\n' \
+            >/etc/rollcall/conf.d/lab.conf; systemctl reload rollcalld"
+    done
+    refresh d
+    succeeds prints '~lab.example.com' on d resolvectl domain
+    for host in a b c; do
+        succeeds on $host sh -ec 'rm /etc/rollcall/conf.d/lab.conf; systemctl reload rollcalld'
+    done
 }
 
 # Records each lookup that fails from now on.

@@ -17,14 +17,15 @@ without_old_block() {
         $0 != end'
 }
 
-# Prints a file that has the block, or the drop-in of systemd-resolved, with the present servers.
+# Prints a file that has the block, or the drop-in of systemd-resolved, with the present servers and domains.
 replace_old_servers() { # FILE
     awk -v begin="$old_block_begin" -v first="$loopback_address" -v second="${servers[0]}" \
-        -v third="${servers[1]:-${servers[0]}}" '
+        -v third="${servers[1]:-${servers[0]}}" -v domains="${resolver_domains[*]/#/\~}" '
         $0 == begin { at = NR }
         at && NR == at + 2 && /^nameserver / { $2 = second }
         at && NR == at + 3 && /^nameserver / { $2 = third }
         /^DNS=./ { $0 = "DNS=" first " " second " " third }
+        /^Domains=/ { $0 = "Domains=" domains }
         { print }' "$1"
 }
 
