@@ -396,6 +396,24 @@ static void a_node_that_has_just_restarted_notices_a_death(struct trial *t)
     }
 }
 
+/* The restarted node has a session again before the nodes know that etcd has space, and before the owners report. */
+static void only_a_live_host_returns_with_etcd(struct trial *t)
+{
+    for (unsigned k = 1; k <= 2; k++) {
+        for (uint32_t phase_ms = 0; phase_ms < 4 * SECOND; phase_ms += 1500) {
+            lose_host_after_restart(t, ETCD_FULL, HOST(k));
+            wait_until(t, LONG_MS + phase_ms);
+            end(t, ETCD_FULL, ETCD);
+            expect_until(t, 30 * SECOND, "web", FOUR_HOSTS & ~HOST(k));
+        }
+        lose_host_after_restart(t, ETCD_FULL, HOST(k));
+        end(t, ETCD_FULL, ETCD);
+        end(t, HOST_DIES, HOST(k));
+        expect_within(t, 5 * SECOND, "web", FOUR_HOSTS);
+        expect_until(t, 30 * SECOND, "web", FOUR_HOSTS);
+    }
+}
+
 /* Host 1 has one process of `web`, and these others. With four, it has most of all processes. */
 static uint32_t time_to_leave_with_processes(struct trial *t, unsigned n_others)
 {
@@ -514,6 +532,7 @@ static const struct outcome {
     {NAMED(failing_newcomers_are_not_served), EVERYWHERE},
     {NAMED(a_full_etcd_is_like_one_that_is_down), IN_CLUSTER},
     {NAMED(a_node_that_has_just_restarted_notices_a_death), IN_CLUSTER},
+    {NAMED(only_a_live_host_returns_with_etcd), IN_CLUSTER},
     {NAMED(a_host_counts_once_without_etcd), IN(CLUSTER_SERVER)}, /* It has no checks, so one layout is enough. */
     {NAMED(names_do_not_depend_on_etcd), IN_CLUSTER},
     {NAMED(an_outsider_cannot_empty_a_name), EVERYWHERE},

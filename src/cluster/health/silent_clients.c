@@ -20,7 +20,8 @@ struct client_record {
     uint64_t since_ms; /* When any node last received a renewal, or else when this node began to listen. */
     bool was_heard;    /* It is the former. */
     uint64_t open_ms;  /* The latest successful probe of the port, or 0. */
-    /* The remaining members describe the probes after since_ms. */
+    /* The remaining members describe the time after since_ms. */
+    bool was_found_silent;
     enum sign port;
     unsigned n_failures;
     uint64_t replied_ms; /* The first reply, or 0. */
@@ -65,7 +66,8 @@ void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64
         s->blind_ms = s->until_ms;
     s->hearing = (struct hearing){.first_host = 0};
     s->has_etcd = !lacks_etcd;
-    s->is_deaf = is_full && !node_has_session(node_of_owner(s->deps->membership, NULL));
+    bool was_deaf = was_listening && s->is_deaf; /* A session does not make up for what it has missed. */
+    s->is_deaf = is_full && (was_deaf || !node_has_session(node_of_owner(s->deps->membership, NULL)));
     s->has_failed_nodes = count_failed_nodes(s->deps->membership) > 1;
     s->settled_ms = s->until_ms + settling_ms;
 }
@@ -116,6 +118,39 @@ static bool is_quiet(const struct silent_clients *s, const struct client_record 
     return silence_ms(s, c) >= (uint64_t)renew_timeout_ms(i->spec) * PROBE_PERCENT / 100;
 }
 
+static const struct node *owner_of(const struct silent_clients *s, const struct instance *i)
+{
+    return node_of_owner(s->deps->membership, i->owner);
+}
+
+static bool has_live_owner(const struct silent_clients *s, const struct instance *i)
+{
+    const struct node *owner = owner_of(s, i);
+    return node_has_session(owner) && !node_is_self(owner) && !owner->heartbeat.has_failed;
+}
+
+static bool is_silent(const struct silent_clients *s, const struct client_record *c, const struct instance *i)
+{
+    uint64_t limit_ms = renew_timeout_ms(i->spec);
+    if (s->has_failed_nodes)
+        limit_ms += limit_ms / 2;
+    bool has_port_closed = c->open_ms != 0 && c->port != SIGN_SUCCESS;
+    bool may_renew_elsewhere = s->is_deaf && !has_port_closed && node_has_session(owner_of(s, i));
+    return silence_ms(s, c) >= limit_ms && !may_renew_elsewhere;
+}
+
+/* While etcd is only full, a live owner judges its clients, and may not know yet that it should tell its peers. A
+ * client that this node has found silent stays so until there is a sign of life or a write, because the owner's first
+ * report comes some time after its new session. */
+static const struct client_record *find_judged_client(const struct silent_clients *s, const struct instance *i)
+{
+    const struct client_record *c = find_current(s, i);
+    if (c != NULL && c->was_found_silent && c->port != SIGN_SUCCESS && c->revision == i->revision)
+        return c;
+    bool is_left_to_owner = s->has_etcd && !s->is_deaf && has_live_owner(s, i);
+    return is_left_to_owner ? NULL : c;
+}
+
 void silent_clients_receive(struct silent_clients *s, const struct instance *i)
 {
     struct client_record *c = find_current(s, i);
@@ -123,6 +158,7 @@ void silent_clients_receive(struct silent_clients *s, const struct instance *i)
         return;
     c->since_ms = s->until_ms;
     c->was_heard = true;
+    c->was_found_silent = false;
     c->port = SIGN_PENDING;
     c->n_failures = 0;
     c->replied_ms = 0;
@@ -156,30 +192,13 @@ void silent_clients_update(struct silent_clients *s, struct instance *i)
         c = add_client(s, i);
     if (c == NULL)
         return;
+    c->was_found_silent = find_judged_client(s, i) != NULL && is_silent(s, c, i);
     c->revision = i->revision;
     bool is_heard = !is_quiet(s, c, i) && (c->was_heard || !i->is_silent);
     if (s->is_deaf && c->port == SIGN_SUCCESS) /* All clients may use other nodes, so a port must stand in. */
         is_heard = true;
     if (i->drains == 0 && !i->is_host_drained)
         count_client(s, i, is_heard);
-}
-
-static const struct node *owner_of(const struct silent_clients *s, const struct instance *i)
-{
-    return node_of_owner(s->deps->membership, i->owner);
-}
-
-static bool has_live_owner(const struct silent_clients *s, const struct instance *i)
-{
-    const struct node *owner = owner_of(s, i);
-    return node_has_session(owner) && !node_is_self(owner) && !owner->heartbeat.has_failed;
-}
-
-/* While etcd is only full, a live owner judges its clients, and may not know yet that it should tell its peers. */
-static const struct client_record *find_judged_client(const struct silent_clients *s, const struct instance *i)
-{
-    bool is_left_to_owner = s->has_etcd && !s->is_deaf && has_live_owner(s, i);
-    return is_left_to_owner ? NULL : find_current(s, i);
 }
 
 bool silent_clients_know(const struct silent_clients *s, const struct instance *i)
@@ -227,12 +246,7 @@ void silent_clients_add_evidence(const struct silent_clients *s, const struct in
     const struct client_record *c = find_judged_client(s, i);
     if (c == NULL)
         return;
-    uint64_t limit_ms = renew_timeout_ms(i->spec);
-    if (s->has_failed_nodes)
-        limit_ms += limit_ms / 2;
-    bool has_port_closed = c->open_ms != 0 && c->port != SIGN_SUCCESS;
-    bool may_renew_elsewhere = s->is_deaf && !has_port_closed && node_has_session(owner_of(s, i));
-    if (silence_ms(s, c) >= limit_ms && !may_renew_elsewhere)
+    if (is_silent(s, c, i))
         ev->is_silent = true;
     else if (c->was_heard)
         ev->is_silent = false;

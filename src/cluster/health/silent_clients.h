@@ -21,7 +21,7 @@ struct silent_clients {
     struct map clients;
     bool is_listening;
     bool has_etcd;         /* It is only full, so the live nodes still renew the leases that they own. */
-    bool is_deaf;          /* This node has started since, and has no session, so its peers tell it nothing. */
+    bool is_deaf;          /* This node has started since, without a session, so its peers have told it nothing. */
     bool has_failed_nodes; /* Several, on which a client can lose more time than RENEW_TIMEOUT allows for. */
     uint64_t until_ms;     /* When this node last listened. */
     uint64_t settled_ms;   /* When the evidence from that time is dropped. */
