@@ -78,9 +78,9 @@ has_own_resolver() { # UPSTREAM
         /etc/NetworkManager /etc/systemd/resolved.conf.d /etc/systemd/network /lib/resolvconf; pgrep -x rollcalld'
 }
 # Lookups fail for a moment whenever systemd-resolved reloads or restarts.
-refresh_d_without_a_reload() {
+without_a_reload_on_d() { # COMMAND...
     succeeds on d journalctl -q --cursor-file /srv/cursor
-    refresh d
+    "$@"
     fails prints '\(Reloading\|Stopping\) .*Network Name Resolution' on d journalctl -q --cursor-file /srv/cursor
 }
 
@@ -95,7 +95,8 @@ test_owner() {
     succeeds on d rollcall doctor web
     succeeds prints '^127.0.0.80:53$' on d sh -c "ss -Hlnptu | awk '/rollcalld/ { print \$5 }' | sort -u | xargs"
     succeeds on d rm -f /etc/rollcall/resolver/applied # as if the servers had changed
-    refresh_d_without_a_reload
+    without_a_reload_on_d refresh d
+    without_a_reload_on_d succeeds on d rollcall resolver enable
 
     upstream=$gateway
     if [ "$1" != static ]; then
@@ -210,7 +211,7 @@ upgrade_from_1_1() { # OWNER
     look_up_on_d
     succeeds on d sh -c "$apt install /srv/rollcall-client_*.deb /srv/rollcall-server-core_*.deb"
     succeeds on d sh -c '[ /proc/$(systemctl show -P MainPID rollcall-resolver)/exe -ef /usr/sbin/rollcalld ]'
-    refresh_d_without_a_reload
+    without_a_reload_on_d refresh d
     on d cat /etc/resolv.conf | succeeds cmp - "$work/resolv.conf"
     fails on d cat /srv/failures
     [ "$1" != systemd-resolved ] || test_new_domain

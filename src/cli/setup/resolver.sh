@@ -7,6 +7,7 @@ resolv_conf=/etc/resolv.conf
 resolver_owner=$resolver_dir/owner # exists from the first change until the last is undone
 resolver_verified=$resolver_dir/verified
 resolver_name_servers=$resolver_dir/name-servers # Release 1.1 did not write it.
+resolved_needs_reload=$resolver_dir/needs-reload # It outlasts an interrupted run.
 
 resolv_conf_head=/etc/resolv.conf.head # of dhcpcd and openresolv
 resolvconf_head=/etc/resolvconf/resolv.conf.d/head
@@ -185,6 +186,17 @@ reload_resolved() {
     systemctl try-reload-or-restart systemd-resolved
 }
 
+# Reloads systemd-resolved only if the command's output differs from the drop-in. when_changed would also reload where
+# it finds no stamp, as on a host that release 1.1 has set up.
+update_resolved_drop_in() { # COMMAND...
+    "$@" >"$tmp/drop-in"
+    cmp -s "$tmp/drop-in" $resolved_drop_in || touch "$resolved_needs_reload"
+    put $resolved_drop_in 644 <"$tmp/drop-in"
+    [ -e "$resolved_needs_reload" ] || return 0
+    reload_resolved
+    rm "$resolved_needs_reload"
+}
+
 with_dhcpcd_hook() {
     without_block $dhcpcd_hook
     print_dhcpcd_hook
@@ -192,8 +204,7 @@ with_dhcpcd_hook() {
 
 configure_owner() { # OWNER
     if [ "$1" = resolved ]; then
-        print_resolved_drop_in | put $resolved_drop_in 644
-        stamps=$resolver_dir when_changed loaded $resolved_drop_in -- reload_resolved
+        update_resolved_drop_in print_resolved_drop_in
         hide_networkd_servers
         return
     fi
@@ -356,7 +367,7 @@ warn_without_own_servers() {
 
 undo_resolver() {
     [ -e "$resolver_owner" ] || return 0
-    rm -f "$resolver_verified" "$resolver_dir"/{applied,loaded} "$resolver_name_servers"
+    rm -f "$resolver_verified" "$resolver_dir/applied" "$resolver_name_servers" "$resolved_needs_reload"
     restore_owner "$(cat "$resolver_owner")"
     stop_local_resolver
     rm "$resolver_owner"
@@ -388,7 +399,7 @@ enable_resolver() {
     put "$resolver_owner" 644 <<<"$owner"
     start_local_resolver
     find_name_servers
-    rm -f "$resolver_dir"/{applied,loaded}
+    rm -f "$resolver_dir/applied"
     when_plan_changed switch_resolver
     verify_resolver "$names"
     on_failure=:

@@ -36,10 +36,7 @@ update_old_block() {
     for file in "$resolv_conf_head" "$resolvconf_head" "$(readlink -f "$resolv_conf")"; do
         ! grep -qsxF "$old_block_begin" "$file" || rewrite "$file" replace_old_servers "$file"
     done
-    if [ -e "$resolved_drop_in" ] && ! cmp -s "$resolved_drop_in" <(replace_old_servers "$resolved_drop_in"); then
-        rewrite "$resolved_drop_in" replace_old_servers "$resolved_drop_in"
-        reload_resolved
-    fi
+    [ ! -e "$resolved_drop_in" ] || update_resolved_drop_in replace_old_servers "$resolved_drop_in"
 }
 
 # ── release 1.0, which replaced the host's name servers with the cluster's ──
