@@ -52,7 +52,7 @@ class Host:
                    what=f"{container.name} has the states {states}")
 
     def catch_up(self):
-        """Returns when the agent has handled the events so far."""
+        """Returns when the agent has read the events so far. The inspections that they cause may still be running."""
         marker = self.engine.run("marker", {"rollcall.service": "marker"})
         wait_until(lambda: (marker.address, marker.port) in self.served("marker"), what="the marker is served")
         marker.exit()
@@ -206,6 +206,7 @@ def test_a_container_that_is_removed_before_its_inspection_has_crashed(host):
     host.start_agent()
     host.catch_up()
     web = host.engine.run("web", WEB, starts=False)
+    wait_until(lambda: web.n_inspections)
     host.catch_up()
     with host.engine.lock:
         web.start(listens=False)
@@ -220,8 +221,8 @@ def test_a_removal_that_overtakes_the_exit_event_hides_no_crash(host):
     host.catch_up()
     codes = {"job": 0, "web": 1, "new": 1}
     containers = {name: host.engine.run(name, {"rollcall.service": name}, starts=name != "new") for name in codes}
+    wait_until(lambda: host.served("job") and host.served("web") and containers["new"].n_inspections)
     host.catch_up()
-    assert host.served("job") and host.served("web")
     for container in containers.values():
         container.remove()
         host.engine.send(container, "start")  # It is as late as the exit event, and causes an inspection.
