@@ -12,7 +12,7 @@ sim_tests = \
 	tests/sim/test_registry \
 	tests/sim/test_registry_random \
 	tests/sim/test_registry_shared
-check_PROGRAMS += $(sim_tests) tests/sim/test_cluster tests/sim/test_cluster_failover
+check_PROGRAMS += $(sim_tests)
 TESTS += $(sim_tests)
 slow_tests += tests/sim/test_cluster$(EXEEXT) tests/sim/test_cluster_failover$(EXEEXT)
 EXTRA_DIST += tests/sim/cluster tests/sim/cluster_node tests/sim/registry

@@ -35,5 +35,5 @@ include tests/unit/client/Makefile.inc
 include tests/unit/cli/Makefile.inc
 include tests/unit/agent/Makefile.inc
 
-check_PROGRAMS += $(unit_tests)
+check_PROGRAMS += $(slow_tests) $(unit_tests)
 TESTS += $(slow_tests) $(unit_tests)

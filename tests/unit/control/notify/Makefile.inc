@@ -8,7 +8,6 @@ unit_tests += \
 	tests/unit/control/notify/test_rules \
 	tests/unit/control/notify/test_state \
 	tests/unit/control/notify/test_text
-check_PROGRAMS += tests/unit/control/notify/test_shares
 slow_tests += tests/unit/control/notify/test_shares$(EXEEXT)
 
 notify_fixture = tests/unit/control/notify/notify_fixture.c tests/unit/control/notify/notify_fixture.h $(heap) $(dns_fixture)

@@ -1,7 +1,6 @@
 unit_tests += \
 	tests/unit/control/store/test_options \
 	tests/unit/control/store/test_sqlite
-check_PROGRAMS += tests/unit/control/store/test_damage
 slow_tests += tests/unit/control/store/test_damage$(EXEEXT)
 
 tests_unit_control_store_test_damage_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)

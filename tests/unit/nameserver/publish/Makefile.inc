@@ -12,7 +12,6 @@ unit_tests += \
 	tests/unit/nameserver/publish/test_reverse \
 	tests/unit/nameserver/publish/test_spillover \
 	tests/unit/nameserver/publish/test_virtual
-check_PROGRAMS += tests/unit/nameserver/publish/test_threads
 slow_tests += tests/unit/nameserver/publish/test_threads$(EXEEXT)
 
 tests_unit_nameserver_publish_test_added_names_SOURCES = tests/unit/nameserver/publish/test_added_names.c $(heap) $(dns_fixture)
