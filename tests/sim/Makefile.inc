@@ -5,16 +5,18 @@ sim_tests = \
 	tests/sim/test_cluster_overrides \
 	tests/sim/test_cluster_scenarios \
 	tests/sim/test_etcd_model \
-	tests/sim/test_failover \
 	tests/sim/test_names \
-	tests/sim/test_names_random \
 	tests/sim/test_region_loss \
-	tests/sim/test_registry \
-	tests/sim/test_registry_random \
-	tests/sim/test_registry_shared
+	tests/sim/test_registry
 check_PROGRAMS += $(sim_tests)
 TESTS += $(sim_tests)
-slow_tests += tests/sim/test_cluster$(EXEEXT) tests/sim/test_cluster_failover$(EXEEXT)
+slow_tests += \
+	tests/sim/test_cluster$(EXEEXT) \
+	tests/sim/test_cluster_failover$(EXEEXT) \
+	tests/sim/test_failover$(EXEEXT) \
+	tests/sim/test_names_random$(EXEEXT) \
+	tests/sim/test_registry_random$(EXEEXT) \
+	tests/sim/test_registry_shared$(EXEEXT)
 EXTRA_DIST += tests/sim/cluster tests/sim/cluster_node tests/sim/registry
 
 tests_sim_test_registry_SOURCES = tests/sim/test_registry.c $(heap) tests/sim/transcript.c \

@@ -37,6 +37,7 @@ def replaced_under_load(s):
         assert set(acknowledged) <= ids(s, service)
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("store", STORES)
 def test_repeated_upgrades_under_load(server, store):
     replaced_under_load(server(options=STORES[store], **addresses()))

@@ -19,6 +19,8 @@ from listing import listed
 from scripted_target import ScriptedTarget
 from waiting import stays, wait_until
 
+pytestmark = pytest.mark.extended
+
 APPLICATION = """import time
 def app(environ, start_response):
     time.sleep(0.5 if environ["PATH_INFO"] == "/work" else 0)

@@ -16,6 +16,8 @@ from ports import free_port
 from rollcall_server import ServerError
 from waiting import TIMEOUT_S, wait_until
 
+pytestmark = pytest.mark.extended
+
 NAME = "all.web.service.local"
 SQLITE = {"store.type": "sqlite", "store.path": "{directory}/state/registry.db"}
 NOTIFIER = "[notify ops]\ntype = exec\ncommand = /usr/bin/tee -a {directory}/received\ngroup_wait = 10ms\n"

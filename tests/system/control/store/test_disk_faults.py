@@ -20,6 +20,8 @@ from rollcall_server import LEASE_S, ServerError
 from store_kills import Kills, choose_seed, faulty_server, verify, new_server, slow_down, inject
 from waiting import TIMEOUT_S, wait_until
 
+pytestmark = pytest.mark.extended
+
 NAME = "all.web.service.local"
 
 

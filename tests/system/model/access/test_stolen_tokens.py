@@ -13,7 +13,7 @@ from resp_client import Error
 from stored_tokens import Admin, digest, is_valid, login
 from waiting import stays, wait_until
 
-pytestmark = pytest.mark.invariant
+pytestmark = [pytest.mark.invariant, pytest.mark.extended]
 
 HONEST, THIEF = "127.0.0.2", "127.0.0.66"
 

@@ -15,6 +15,8 @@ from forwarding_host import UPSTREAM, host_with_upstream
 from upstream import Upstream, drop
 from waiting import wait_until
 
+pytestmark = pytest.mark.extended
+
 OURS, FORGED = "10.0.0.1", "198.51.100.66"
 DAY, HOUR = 86400, 3600
 

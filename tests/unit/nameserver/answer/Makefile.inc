@@ -9,7 +9,6 @@ unit_tests += \
 	tests/unit/nameserver/answer/db/test_wrr \
 	tests/unit/nameserver/answer/test_answer \
 	tests/unit/nameserver/answer/test_balance \
-	tests/unit/nameserver/answer/test_differential \
 	tests/unit/nameserver/answer/test_edge_cases \
 	tests/unit/nameserver/answer/test_edns \
 	tests/unit/nameserver/answer/test_failover \
@@ -18,6 +17,7 @@ unit_tests += \
 	tests/unit/nameserver/answer/test_shares \
 	tests/unit/nameserver/answer/test_static_names \
 	tests/unit/nameserver/answer/test_window
+slow_tests += tests/unit/nameserver/answer/test_differential$(EXEEXT)
 
 exchange = tests/unit/nameserver/answer/exchange.c tests/unit/nameserver/answer/exchange.h $(dns_fixture)
 

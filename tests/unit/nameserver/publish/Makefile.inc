@@ -2,7 +2,6 @@ unit_tests += \
 	tests/unit/nameserver/publish/test_added_names \
 	tests/unit/nameserver/publish/test_cache \
 	tests/unit/nameserver/publish/test_interleaving \
-	tests/unit/nameserver/publish/test_large \
 	tests/unit/nameserver/publish/test_membership \
 	tests/unit/nameserver/publish/test_moving_names \
 	tests/unit/nameserver/publish/test_publish \
@@ -12,7 +11,7 @@ unit_tests += \
 	tests/unit/nameserver/publish/test_reverse \
 	tests/unit/nameserver/publish/test_spillover \
 	tests/unit/nameserver/publish/test_virtual
-slow_tests += tests/unit/nameserver/publish/test_threads$(EXEEXT)
+slow_tests += tests/unit/nameserver/publish/test_large$(EXEEXT) tests/unit/nameserver/publish/test_threads$(EXEEXT)
 
 tests_unit_nameserver_publish_test_added_names_SOURCES = tests/unit/nameserver/publish/test_added_names.c $(heap) $(dns_fixture)
 tests_unit_nameserver_publish_test_added_names_LDFLAGS = $(WRAP_HEAP)
