@@ -414,6 +414,21 @@ static void only_a_live_host_returns_with_etcd(struct trial *t)
     }
 }
 
+/* The restarted node owns the instance, and has never seen its port open. */
+static void a_host_that_died_before_a_restart_stays_out(struct trial *t)
+{
+    start_four_web_hosts(t);
+    lose_etcd(t, ETCD_FULL);
+    begin(t, SERVER_STOPS, SERVER(1));
+    begin(t, HOST_DIES, HOST(1));
+    wait_until(t, 5 * SECOND);
+    end(t, SERVER_STOPS, SERVER(1));
+    wait_until(t, 13 * SECOND);
+    expect_until(t, LONG_MS, "web", HOSTS(2, 4));
+    end(t, ETCD_FULL, ETCD);
+    expect_until(t, 30 * SECOND, "web", HOSTS(2, 4));
+}
+
 /* Host 1 has one process of `web`, and these others. With four, it has most of all processes. */
 static uint32_t time_to_leave_with_processes(struct trial *t, unsigned n_others)
 {
@@ -533,6 +548,7 @@ static const struct outcome {
     {NAMED(a_full_etcd_is_like_one_that_is_down), IN_CLUSTER},
     {NAMED(a_node_that_has_just_restarted_notices_a_death), IN_CLUSTER},
     {NAMED(only_a_live_host_returns_with_etcd), IN_CLUSTER},
+    {NAMED(a_host_that_died_before_a_restart_stays_out), IN_CLUSTER},
     {NAMED(a_host_counts_once_without_etcd), IN(CLUSTER_SERVER)}, /* It has no checks, so one layout is enough. */
     {NAMED(names_do_not_depend_on_etcd), IN_CLUSTER},
     {NAMED(an_outsider_cannot_empty_a_name), EVERYWHERE},

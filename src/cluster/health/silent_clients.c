@@ -134,8 +134,8 @@ static bool is_silent(const struct silent_clients *s, const struct client_record
     uint64_t limit_ms = renew_timeout_ms(i->spec);
     if (s->has_failed_nodes)
         limit_ms += limit_ms / 2;
-    bool has_port_closed = c->open_ms != 0 && c->port != SIGN_SUCCESS;
-    bool may_renew_elsewhere = s->is_deaf && !has_port_closed && node_has_session(owner_of(s, i));
+    bool seems_dead = (c->open_ms != 0 || c->was_found_silent) && c->port != SIGN_SUCCESS;
+    bool may_renew_elsewhere = s->is_deaf && !seems_dead && node_has_session(owner_of(s, i));
     return silence_ms(s, c) >= limit_ms && !may_renew_elsewhere;
 }
 
