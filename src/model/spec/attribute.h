@@ -135,7 +135,8 @@ const char *attribute_text(const struct instance_spec *d, enum attribute_id id);
 /* Returns a number, or its default if it is not set. A flag is 0 or 1. */
 uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 
-/* Starts the SOURCE of an instance that the agent has drained without HOLDER. A later agent ends that drain. */
+/* The prefixes of SOURCE are a stored format, which agents and servers of other releases read. Do not reword them.
+ * SOURCE_STOPPING marks an instance that the agent has drained without HOLDER. A later agent ends that drain. */
 #define SOURCE_STOPPING      "stopping "
 #define SOURCE_CONTAINER     "container "   /* starts the origin of a container, "container NAME on HOST" */
 #define SOURCE_CONSUL        "Consul node " /* starts the SOURCE of an instance of [consul] import */
