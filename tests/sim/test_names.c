@@ -414,6 +414,44 @@ static void only_a_live_host_returns_with_etcd(struct trial *t)
     }
 }
 
+/* The restarted node writes nothing, so it learns only from its next poll that etcd has space. */
+static void a_host_returns_just_after_etcd(struct trial *t)
+{
+    for (uint32_t phase_ms = 0; phase_ms < 10 * SECOND; phase_ms += 3500) {
+        lose_host_after_restart(t, ETCD_FULL, HOST(2));
+        wait_until(t, LONG_MS + phase_ms);
+        end(t, ETCD_FULL, ETCD);
+        wait_until(t, 1500);
+        end(t, HOST_DIES, HOST(2));
+        expect_within(t, 5 * SECOND, "web", FOUR_HOSTS);
+        expect_until(t, 30 * SECOND, "web", FOUR_HOSTS);
+    }
+}
+
+/* The agent may report the crash to the restarted node, and the recovery to another one. */
+static void a_backend_returns_while_etcd_is_full(struct trial *t)
+{
+    for (uint32_t down_ms = DOWN_MS; down_ms < DOWN_MS + 10 * SECOND; down_ms += 2500) {
+        start_over(t);
+        add(t, HOST(3), db);
+        start_four_web_hosts(t);
+        lose_etcd(t, ETCD_FULL);
+        begin(t, SERVER_STOPS, SERVER(1));
+        wait_until(t, SECOND);
+        end(t, SERVER_STOPS, SERVER(1));
+        wait_until(t, 5 * SECOND);
+        begin(t, BACKEND_CRASHES, HOST(3));
+        expect_within(t, DOWN_MS, "db", NO_HOST);
+        expect_until(t, down_ms, "db", NO_HOST);
+        end(t, BACKEND_CRASHES, HOST(3));
+        expect_within(t, LEAVE_MS, "db", HOST(3));
+        expect_until(t, 30 * SECOND, "db", HOST(3));
+        end(t, ETCD_FULL, ETCD);
+        expect_until(t, 30 * SECOND, "db", HOST(3));
+        expect_until(t, 35 * SECOND, "web", FOUR_HOSTS);
+    }
+}
+
 /* The restarted node owns the instance, and has never seen its port open. */
 static void a_host_that_died_before_a_restart_stays_out(struct trial *t)
 {
@@ -548,6 +586,8 @@ static const struct outcome {
     {NAMED(a_full_etcd_is_like_one_that_is_down), IN_CLUSTER},
     {NAMED(a_node_that_has_just_restarted_notices_a_death), IN_CLUSTER},
     {NAMED(only_a_live_host_returns_with_etcd), IN_CLUSTER},
+    {NAMED(a_host_returns_just_after_etcd), IN_CLUSTER},
+    {NAMED(a_backend_returns_while_etcd_is_full), IN_CLUSTER},
     {NAMED(a_host_that_died_before_a_restart_stays_out), IN_CLUSTER},
     {NAMED(a_host_counts_once_without_etcd), IN(CLUSTER_SERVER)}, /* It has no checks, so one layout is enough. */
     {NAMED(names_do_not_depend_on_etcd), IN_CLUSTER},

@@ -331,6 +331,17 @@ static void apply_verdict(struct overlay *o, const struct instance *i)
         o->has_effects_to_undo = true; /* A later scan must restore the stored verdict. */
 }
 
+/* Stops the stand-in's checks and restores the stored verdict, from which they will start again. */
+static void forget_results(struct overlay *o, const struct instance *i)
+{
+    struct event ev = {.type = EVENT_STAND_IN, .service = i->service->name, .id = i->spec->id};
+    ev.u.stand_in.is_on = false;
+    core_event(o->deps.core, &ev, o->deps.time);
+    ev.type = EVENT_OVERLAY;
+    ev.u.overlay = instance_stored_verdict(i);
+    core_event(o->deps.core, &ev, o->deps.time);
+}
+
 /* ── the scan ── */
 
 void overlay_scan_now(struct overlay *o)
@@ -407,6 +418,8 @@ static void visit(struct overlay *o, struct instance *i)
         const struct node *owner = owner_of(o, i);
         if (stand_in_is_needed_for(owner))
             suspicions_owner_failed(core_suspicions(o->deps.core), i, owner->heartbeat.failing_since_ms);
+        if (silent_clients_missed_restart(&o->clients, i))
+            forget_results(o, i);
         stand_ins_update(&o->stand_ins, i);
         if (instance_n_checks(i) > 0)
             o->has_effects_to_undo = true; /* A later scan must stop the checks. */

@@ -16,7 +16,7 @@
 /* What is known of the client of one instance. Instances with the same key share it. */
 struct client_record {
     struct map_node by_key;
-    uint64_t revision; /* Of the instance while this node listened. */
+    uint64_t revision; /* Of the instance. A write makes the record void. */
     uint64_t since_ms; /* When any node last received a renewal, or else when this node began to listen. */
     bool was_heard;    /* It is the former. */
     uint64_t open_ms;  /* The latest successful probe of the port, or 0. */
@@ -87,24 +87,28 @@ static struct client_record *find_client(const struct silent_clients *s, uint64_
 }
 
 /* Returns the record of the instance's client, or NULL if there is none or it has become void: by time, or by a write
- * of the instance after the outage. */
+ * of the instance. That write may come while this node still listens, because it notices late that etcd has space. */
 static struct client_record *find_current(const struct silent_clients *s, const struct instance *i)
 {
     if (s->clients.len == 0 || s->deps->time->now_ms >= s->settled_ms || renew_timeout_ms(i->spec) == 0)
         return NULL;
     struct client_record *c = find_client(s, key_of(s, i));
-    return c != NULL && (s->is_listening || c->revision == i->revision) ? c : NULL;
+    return c != NULL && c->revision == i->revision ? c : NULL;
 }
 
-/* Returns NULL if out of memory. */
+/* Starts a record, in place of a void one if there is one. Returns NULL if out of memory. */
 static struct client_record *add_client(struct silent_clients *s, const struct instance *i)
 {
-    struct client_record *c = calloc(1, sizeof(*c));
+    uint64_t key = key_of(s, i);
+    struct client_record *c = find_client(s, key);
+    if (c != NULL)
+        map_remove(&s->clients, &c->by_key);
+    else
+        c = malloc(sizeof(*c));
     if (c == NULL)
         return NULL;
-    c->since_ms = s->until_ms;
-    c->port = SIGN_PENDING;
-    map_insert(&s->clients, &c->by_key, key_of(s, i));
+    *c = (struct client_record){.revision = i->revision, .since_ms = s->until_ms, .port = SIGN_PENDING};
+    map_insert(&s->clients, &c->by_key, key);
     return c;
 }
 
@@ -145,7 +149,7 @@ static bool is_silent(const struct silent_clients *s, const struct client_record
 static const struct client_record *find_judged_client(const struct silent_clients *s, const struct instance *i)
 {
     const struct client_record *c = find_current(s, i);
-    if (c != NULL && c->was_found_silent && c->port != SIGN_SUCCESS && c->revision == i->revision)
+    if (c != NULL && c->was_found_silent && c->port != SIGN_SUCCESS)
         return c;
     bool is_left_to_owner = s->has_etcd && !s->is_deaf && has_live_owner(s, i);
     return is_left_to_owner ? NULL : c;
@@ -193,7 +197,6 @@ void silent_clients_update(struct silent_clients *s, struct instance *i)
     if (c == NULL)
         return;
     c->was_found_silent = find_judged_client(s, i) != NULL && is_silent(s, c, i);
-    c->revision = i->revision;
     bool is_heard = !is_quiet(s, c, i) && (c->was_heard || !i->is_silent);
     if (s->is_deaf && c->port == SIGN_SUCCESS) /* All clients may use other nodes, so a port must stand in. */
         is_heard = true;
@@ -204,6 +207,16 @@ void silent_clients_update(struct silent_clients *s, struct instance *i)
 bool silent_clients_know(const struct silent_clients *s, const struct instance *i)
 {
     return find_judged_client(s, i) != NULL;
+}
+
+bool silent_clients_missed_restart(const struct silent_clients *s, const struct instance *i)
+{
+    const struct client_record *c = find_current(s, i);
+    if (c == NULL || !s->is_deaf || !has_live_owner(s, i) || c->port != SIGN_SUCCESS)
+        return false;
+    const struct observation reported = instance_evidence(i, s->deps->time->now_ms).reported;
+    bool has_opened_since = s->deps->time->now_ms - c->open_ms < reported.failing_ms;
+    return reported.sign == SIGN_REFUSED && has_opened_since;
 }
 
 static bool needs_port_probe(const struct instance *i)

@@ -29,7 +29,6 @@ struct silent_clients {
     struct hearing hearing;
 };
 
-/* Borrows `deps`. Returns 0 or ERR_NOMEM. Call silent_clients_fini in either case. */
 void silent_clients_fini(struct silent_clients *s);
 /* Starts a scan of the registry. When this node or a peer can write again, the evidence lasts for another
  * `settling_ms`, in which the owners gather their own. */
@@ -41,6 +40,9 @@ void silent_clients_probe(struct silent_clients *s, struct confirmer *confirmer,
 void silent_clients_receive(struct silent_clients *s, const struct instance *i); /* Handles PEER_HEARD. */
 /* Returns whether this node has evidence about the instance's client. */
 bool silent_clients_know(const struct silent_clients *s, const struct instance *i);
+/* Returns whether the agent has reported a refused connection to this node, which has since found the port open and
+ * cannot hear the owner. The agent reports the recovery only until some node accepts it. */
+bool silent_clients_missed_restart(const struct silent_clients *s, const struct instance *i);
 /* Replaces what `ev` says about the client and the port, as far as this node knows better. */
 void silent_clients_add_evidence(const struct silent_clients *s, const struct instance *i, struct evidence *ev);
 
