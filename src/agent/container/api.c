@@ -190,7 +190,8 @@ struct api_state api_read_state(const json_t *container)
         .is_paused = strcmp(status, "paused") == 0,
         .is_stopping = strcmp(status, "stopping") == 0,
         .is_restarting = strcmp(status, "restarting") == 0,
-        .is_removing = strcmp(status, "removing") == 0,
+        /* Docker says "dead" if the removal has ended during the inspection, or has failed. */
+        .is_removing = strcmp(status, "removing") == 0 || strcmp(status, "dead") == 0,
         .restarts_always = strcmp(policy, "always") == 0 || strcmp(policy, "unless-stopped") == 0,
         .is_auto_removed = json_is_true(object_child(container, "HostConfig", "AutoRemove")),
         .exit_status = read_exit_status(json_object_get(state, "ExitCode")),

@@ -114,7 +114,7 @@ EXITS = {
     "docker-1.52": [("", "exited", 1, True), ("", "restarting", 139, True), ("", "exited", 137, True),
                     ("KILL", "exited", 137, True), ("KILL", "removing", 137, False), ("", "exited", 0, False),
                     ("", "exited", 130, False), ("", "exited", 143, False), ("TERM", "exited", 1, False),
-                    ("TERM KILL", "exited", 137, False), ("HUP", "exited", 1, True)],
+                    ("TERM KILL", "exited", 137, False), ("HUP", "exited", 1, True), ("KILL", "dead", 137, False)],
     "podman": [("", "exited", 1, True), ("KILL", "exited", 137, True), ("", "exited", 137, False)],
 }
 
