@@ -252,10 +252,12 @@ def test_only_a_crash_raises_an_alert(host):
     ends = [("", "kill", True), ("--rm", "kill", True), ("", "kill --signal HUP", True), ("", "stop -t 1", False),
             ("--rm", "stop -t 1", False), ("", "rm --force", False)]
     options = "-l rollcall.service=web --expose 80 --stop-timeout 1"
+    # Once the last one is served, the agent has read the start events of the others; see docs/design/agent.md.
+    host.wait_served(*(host.start_container(f"web{number}", f"{options} {option}", fails_on_hangup)
+                       for number, (option, _, _) in enumerate(ends)))
     for number, (option, command, is_crash) in enumerate(ends):
-        host.wait_served(host.start_container(f"web{number}", f"{options} {option}", fails_on_hangup))
         host.cli(f"{command} web{number}")
-        wait_until(lambda: host.instances() == [])
+        wait_until(lambda: len(host.instances()) == len(ends) - number - 1)
         if is_crash:  # A removed container may leave DNS before the engine reports its exit.
             wait_until(lambda: f"web{number}" in crashed(), what=f"the crash by {command} {option}")
     assert set(crashed()) == {f"web{number}" for number, (_, _, is_crash) in enumerate(ends) if is_crash}
