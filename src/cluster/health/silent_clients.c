@@ -13,7 +13,8 @@
 
 #define CLOSED_PROBES 2 /* A port that has been open counts as closed after this many failures in a row. */
 
-/* What is known of the client of one instance. Instances with the same key share it. */
+/* What is known of the client of one instance. The key is a 64-bit hash; two instances whose keys collide would keep
+ * resetting each other's record. */
 struct client_record {
     struct map_node by_key;
     uint64_t revision; /* Of the instance. A write makes the record void. */
@@ -143,7 +144,7 @@ static bool is_silent(const struct silent_clients *s, const struct client_record
     return silence_ms(s, c) >= limit_ms && !may_renew_elsewhere;
 }
 
-/* While etcd is only full, a live owner judges its clients, and may not know yet that it should tell its peers. A
+/* While etcd is only full, a live owner judges its clients, and may not know yet that it should notify its peers. A
  * client that this node has found silent stays so until there is a sign of life or a write, because the owner's first
  * report comes some time after its new session. */
 static const struct client_record *find_judged_client(const struct silent_clients *s, const struct instance *i)
@@ -209,10 +210,16 @@ bool silent_clients_know(const struct silent_clients *s, const struct instance *
     return find_judged_client(s, i) != NULL;
 }
 
+static bool misses_reports_of_owner(const struct silent_clients *s, const struct instance *i)
+{
+    return s->is_deaf && has_live_owner(s, i);
+}
+
 bool silent_clients_missed_restart(const struct silent_clients *s, const struct instance *i)
 {
     const struct client_record *c = find_current(s, i);
-    if (c == NULL || !s->is_deaf || !has_live_owner(s, i) || c->port != SIGN_SUCCESS)
+    bool is_port_open = c != NULL && c->port == SIGN_SUCCESS;
+    if (!is_port_open || !misses_reports_of_owner(s, i))
         return false;
     const struct observation reported = instance_evidence(i, s->deps->time->now_ms).reported;
     bool has_opened_since = s->deps->time->now_ms - c->open_ms < reported.failing_ms;

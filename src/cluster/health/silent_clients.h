@@ -1,6 +1,6 @@
 /* Gathers evidence about silent clients while etcd accepts no writes, as model/registry/lease/silence.h does otherwise.
- * Clients then wander between the nodes, which refuse their renewals. The nodes tell each other whom they have heard,
- * so that each can tell a silent client from a wandering one. */
+ * Clients then wander between the nodes, which refuse their renewals. Each node reports the renewals that it
+ * receives to its peers, so that they can distinguish a silent client from a wandering one. */
 #ifndef CLUSTER_HEALTH_SILENT_CLIENTS_H
 #define CLUSTER_HEALTH_SILENT_CLIENTS_H
 
@@ -21,7 +21,7 @@ struct silent_clients {
     struct map clients;
     bool is_listening;
     bool has_etcd;         /* It is only full, so the live nodes still renew the leases that they own. */
-    bool is_deaf;          /* This node has started since, without a session, so its peers have told it nothing. */
+    bool is_deaf;          /* This node has started since, without a session, so it receives no reports from peers. */
     bool has_failed_nodes; /* Several, on which a client can lose more time than RENEW_TIMEOUT allows for. */
     uint64_t until_ms;     /* When this node last listened. */
     uint64_t settled_ms;   /* When the evidence from that time is dropped. */
@@ -33,7 +33,7 @@ void silent_clients_fini(struct silent_clients *s);
 /* Starts a scan of the registry. When this node or a peer can write again, the evidence lasts for another
  * `settling_ms`, in which the owners gather their own. */
 void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64_t settling_ms);
-/* Notes a renewal that this node has received, and tells the peers. Call it for each instance in each scan. */
+/* Notes a renewal that this node has received, and notifies the peers. Call it for each instance in each scan. */
 void silent_clients_update(struct silent_clients *s, struct instance *i);
 /* Probes the instance's port if its client is about to be silent. Call it every few seconds. */
 void silent_clients_probe(struct silent_clients *s, struct confirmer *confirmer, const struct instance *i);
