@@ -91,19 +91,27 @@ class Instance:
     def accept(self, names):
         write_secret(self.state_path, "\n".join(names))
 
+    def checks(self):
+        return [f"http://:{self.service.port}/health"] if self.service.has_check else []
+
     def start(self):
+        self.spawn()
+        self.hand_to_agent()
+
+    def spawn(self):
         name, port = self.service.name, self.service.port
         command = backend_command(port, self.state_path)
-        checks = [f"http://:{port}/health"] if self.service.has_check else []
         if self.service.client == "run":
             command = [*self.host.wrapper, self.host.client, "run", *self.host.client_options, "--service", name,
-                       "--port", str(port), *(f"--check={check}" for check in checks), "--", *command]
+                       "--port", str(port), *(f"--check={check}" for check in self.checks()), "--", *command]
         with self.host.network, open(self.host.directory / f"{name}.log", "ab") as log:
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+    def hand_to_agent(self):
         if self.service.client == "agent":
             wait_until(self.is_listening)  # Without a check, the agent would register it too early.
             if not self.service_file.exists():
-                self.write_service_file(checks)
+                self.write_service_file(self.checks())
 
     def start_stranger(self):
         """Starts a program on the instance's port that passes /health, but accepts no requests and has no client."""
@@ -204,8 +212,11 @@ class Site(cluster_faults.Cluster):
         self.hosts.plug(host.network.number)
         # A pending ARP request can take 1 s to fail, during which the observer would take working backends for dead.
         wait_until(lambda: self.observer.reaches(host.address))
+        # The backends start together. In turn, the first could work for longer than RETURN_S before it has an agent.
         for instance in self.select(host=host):
-            instance.start()
+            instance.spawn()
+        for instance in self.select(host=host):
+            instance.hand_to_agent()
         host.start_agent()
 
     def note(self, text):
