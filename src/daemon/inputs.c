@@ -203,11 +203,10 @@ int inputs_test(const struct config_source *src, struct inputs **out, struct err
     return rc;
 }
 
-void inputs_each_overridden(const struct inputs *in, void (*report)(const char *text))
+static void report_lines(const char *at, void (*report)(const char *text))
 {
-    const char *at = config_overridden(in->config);
     while (*at != '\0') {
-        char line[ERR_TEXT_MAX];
+        char line[CONFIG_LINE_MAX];
         int len = (int)strcspn(at, "\n");
         snprintf(line, sizeof(line), "%.*s", len, at);
         report(line);
@@ -215,14 +214,28 @@ void inputs_each_overridden(const struct inputs *in, void (*report)(const char *
     }
 }
 
+void inputs_each_ignored(const struct inputs *in, void (*report)(const char *text))
+{
+    report_lines(config_overridden(in->config), report);
+    report_lines(config_removed(in->config), report);
+}
+
 static void log_overridden(const char *text)
 {
     log_event(LOG_LEVEL_INFO, "option_overridden", "reason", text, NULL);
 }
 
-void inputs_log_overridden(const struct inputs *in)
+static void log_removed(const char *text)
 {
-    inputs_each_overridden(in, log_overridden);
+    log_event(LOG_LEVEL_WARN, "option_removed", "reason", text, NULL);
+}
+
+void inputs_log_ignored(const struct inputs *in, const struct inputs *previous)
+{
+    report_lines(config_overridden(in->config), log_overridden);
+    const char *removed = config_removed(in->config);
+    if (previous == NULL || strcmp(removed, config_removed(previous->config)) != 0)
+        report_lines(removed, log_removed);
 }
 
 void inputs_free(struct inputs *in)

@@ -20,10 +20,11 @@ int inputs_load(const struct config_source *src, struct inputs **out, struct err
 /* inputs_load for -t. Root permanently switches to the server's user, which must be able to read the files, run the
  * programs and write the store. */
 int inputs_test(const struct config_source *src, struct inputs **out, struct err *e) MUST_CHECK;
-/* Calls `report` with a message for each key that a later file sets to another value. */
-void inputs_each_overridden(const struct inputs *in, void (*report)(const char *text));
-/* Logs these messages, so that an operator who edits such a key learns why the change has no effect. */
-void inputs_log_overridden(const struct inputs *in);
+/* Calls `report` with a message for each key that a later file sets to another value, and each removed option. */
+void inputs_each_ignored(const struct inputs *in, void (*report)(const char *text));
+/* Logs these messages, so that an operator who edits such a key learns why the change has no effect. Omits the
+ * warnings about removed options if they are those of `previous`, which is NULL at startup. */
+void inputs_log_ignored(const struct inputs *in, const struct inputs *previous);
 void inputs_free(struct inputs *in); /* accepts NULL */
 
 #endif

@@ -121,7 +121,7 @@ static void open_log(const struct config *c)
 static int finish_test(const struct options *o, struct inputs *in)
 {
     int rc = services_check(in->config, &in->names, print_error);
-    inputs_each_overridden(in, print_note);
+    inputs_each_ignored(in, print_note);
     listen_watch_test(in->config, stderr);
     inputs_free(in);
     if (rc != 0)
@@ -215,7 +215,7 @@ static int test_or_run(struct options *o)
     if (o->action == OPTIONS_REPAIR)
         return repair_store(in);
     open_log(in->config);
-    inputs_log_overridden(in);
+    inputs_log_ignored(in, NULL);
     return run(o, in, copy, is_init);
 }
 

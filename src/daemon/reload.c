@@ -58,7 +58,7 @@ int server_read_and_apply(struct server *s, struct err *e)
     rc = apply_or_roll_back(s, next, e);
     if (rc != 0)
         return rc;
-    inputs_log_overridden(next);
+    inputs_log_ignored(next, s->inputs);
     warn_if_restart_needed(s->initial->config, next->config);
     struct inputs *previous = s->inputs;
     s->inputs = next; /* A module may emit an event that applies them again. */

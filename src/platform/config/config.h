@@ -216,6 +216,8 @@ void config_fixed_changes(const struct config *current, const struct config *nex
 /* Returns a line for each key that a later layer sets to another value, such as
  * "a.conf:2: [dns] ttl is overridden by b.conf:7\n". The text lives as long as `c`. */
 const char *config_overridden(const struct config *c);
+/* Returns a line for each removed option that is set, with its place and its replacement. It lives as long as `c`. */
+const char *config_removed(const struct config *c);
 /* Appends the merged configuration as INI text, with the origin of each value in a comment. Omits the defaults. */
 void config_write_settings(const struct config *c, struct buf *out);
 

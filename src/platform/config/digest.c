@@ -73,6 +73,8 @@ static uint64_t hash_words(const char *text, size_t len, bool are_domains)
 
 static uint64_t hash_option(const struct ini_section *s, const struct option *row, const char *default_text)
 {
+    if (row->type == &option_removed)
+        return 0;
     uint64_t number;
     const char *text = ini_value(s, row->key);
     if (text == NULL)
@@ -114,7 +116,7 @@ static void add_options(struct digest_entries *all, const struct ini_section *s)
 {
     char name[DIGEST_NAME_MAX];
     for (const struct option *row = s->section->rows; row < s->section->rows + s->section->n_rows; row++) {
-        if (row->sharing == OPTION_LOCAL)
+        if (row->sharing == OPTION_LOCAL || row->type == &option_removed)
             continue;
         snprintf(name, sizeof(name), "[%s] %s", row->section, row->key);
         add_entry(all, name, hash_option(s, row, row->value));

@@ -89,7 +89,8 @@ static void sample_section(struct buf *out, const struct config_section *s)
     else
         buf_printf(out, "[%s]\n\n", s->name);
     for (size_t i = 0; i < s->n_rows; i++)
-        sample_option(out, &s->rows[i]);
+        if (s->rows[i].type != &option_removed)
+            sample_option(out, &s->rows[i]);
 }
 
 void config_write_sample(const struct config_schema *schema, struct buf *out)
@@ -181,7 +182,8 @@ static void man_section(struct buf *out, const struct config_section *s)
     man_text(out, s->help);
     buf_puts(out, ".Bl -tag -width Ds\n");
     for (size_t i = 0; i < s->n_rows; i++)
-        man_option(out, &s->rows[i]);
+        if (s->rows[i].type != &option_removed)
+            man_option(out, &s->rows[i]);
     buf_puts(out, ".El\n");
 }
 

@@ -57,6 +57,7 @@ void ini_fini(struct ini_file *file)
     free(file->labels);
     free(file->shared_label);
     buf_fini(&file->overridden);
+    buf_fini(&file->removed);
 }
 
 struct ini_section *ini_find_section(const struct ini_file *file, const struct config_section *section)
@@ -148,6 +149,11 @@ int ini_error(const struct ini_section *s, const char *key, struct err *e, const
 const char *config_overridden(const struct config *c)
 {
     return buf_cstr(&c->ini->overridden);
+}
+
+const char *config_removed(const struct config *c)
+{
+    return buf_cstr(&c->ini->removed);
 }
 
 /* Appends the heading of `s` and the keys that are set, each with its origin. Appends nothing if there are none. */
@@ -289,7 +295,8 @@ static int unknown_key(const struct ini_section *s, const char *key, struct err 
     struct nearest near;
     nearest_init(&near, key);
     for (size_t i = 0; i < s->section->n_rows; i++)
-        nearest_offer(&near, s->section->rows[i].key);
+        if (s->section->rows[i].type != &option_removed)
+            nearest_offer(&near, s->section->rows[i].key);
     if (nearest_best(&near) != NULL)
         return err_set(e, ERR_BADARG, "unknown key \"%.40s\" in [%s]; did you mean \"%s\"?", key, s->section->name,
                        nearest_best(&near));

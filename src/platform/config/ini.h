@@ -38,6 +38,7 @@ struct ini_file {
     size_t n_labels;
     char *shared_label;        /* owned copy of the name of the shared settings, or NULL */
     struct buf overridden;     /* see config_overridden() */
+    struct buf removed;        /* see config_removed() */
     struct ini_section *first; /* an owned list, in file order */
     struct ini_section *last;
     struct map index; /* all sections, by heading */

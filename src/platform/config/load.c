@@ -160,6 +160,22 @@ static int sections_load(const struct ini_file *file, struct config *c, struct e
     return rc;
 }
 
+/* Writes the text of config_removed(). Returns 0 or ERR_NOMEM. */
+static int note_removed_options(struct ini_file *file)
+{
+    char origin[ERR_TEXT_MAX], heading[ERR_TEXT_MAX];
+    for (const struct ini_section *s = file->first; s != NULL; s = s->next) {
+        for (size_t i = 0; i < s->section->n_rows; i++) {
+            const struct option *row = &s->section->rows[i];
+            const struct setting *at = &s->settings[i];
+            if (row->type == &option_removed && at->value != NULL)
+                buf_printf(&file->removed, "%s: [%s] %s has been removed and is ignored. %s\n",
+                           ini_origin_text(at->origin, origin), ini_heading_text(s, heading), row->key, row->help);
+        }
+    }
+    return file->removed.failed ? ERR_NOMEM : 0;
+}
+
 int config_parse_layers(const struct config_layer *layers, size_t n_layers, const struct config_source *src,
                         struct config **out, struct err *e)
 {
@@ -177,6 +193,8 @@ int config_parse_layers(const struct config_layer *layers, size_t n_layers, cons
         rc = shared_merge(c->ini, src->shared, e);
     if (rc == 0)
         rc = sections_load(c->ini, c, e);
+    if (rc == 0)
+        rc = note_removed_options(c->ini);
     if (rc == 0) {
         *out = c;
         return 0;

@@ -103,6 +103,10 @@ extern const struct option_type option_count, option_count16, option_duration, o
     option_yesno, option_choice, option_text, option_region, option_address, option_path;
 /* Like option_text, for a value that is never used as a path or a command and may therefore be shared. */
 extern const struct option_type option_phrase;
+/* The type of an option that no longer exists. Any value is accepted and ignored, with a warning that ends in the row's
+ * `help`, which names the replacement. The row has no field and no default. It keeps its `sharing` and its position, on
+ * which the stored shared settings and the digest depend. */
+extern const struct option_type option_removed;
 bool option_always_portable(const char *value); /* The `is_portable` callback of a type without paths. */
 /* Returns the type that parses the option's value in the shared settings. */
 const struct option_type *option_shared_type(const struct option *row);

@@ -236,6 +236,11 @@ static int region_set(const struct option *row, const char *value, void *base, s
     return text_set(row, value, base, e);
 }
 
+static int removed_set(const struct option *row, const char *value, void *base, struct err *e)
+{
+    return 0;
+}
+
 bool option_always_portable(const char *value)
 {
     return true;
@@ -253,4 +258,5 @@ const struct option_type option_phrase = {"text", .set = text_set, .clear = opti
                                           .is_portable = option_always_portable};
 const struct option_type option_region = {"region", .set = region_set, .clear = option_text_clear};
 const struct option_type option_address = {"address", .set = address_set, .clear = option_text_clear};
+const struct option_type option_removed = {"removed", .set = removed_set, .is_portable = option_always_portable};
 const struct option_type option_path = {"path", .set = path_set, .clear = option_text_clear};

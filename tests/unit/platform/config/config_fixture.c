@@ -106,10 +106,12 @@ static void check_reload(const struct config_section *s, const struct option *ro
 void config_check_section(const struct config_section *section, const struct option_spec *specs, size_t n,
                           const char *(*required_keys)(const char *key))
 {
-    assert_int_equal(section->n_rows, n);
-    for (size_t i = 0; i < n; i++) {
-        const struct option *row = &section->rows[i];
-        const struct option_spec *x = &specs[i];
+    size_t n_checked = 0;
+    for (const struct option *row = section->rows; row < section->rows + section->n_rows; row++) {
+        if (row->type == &option_removed)
+            continue;
+        assert_true(n_checked < n);
+        const struct option_spec *x = &specs[n_checked++];
         assert_string_equal(row->section, section->name);
         assert_string_equal(row->key, x->key);
         assert_int_equal(row->is_fixed, x->is_fixed);
@@ -129,4 +131,5 @@ void config_check_section(const struct config_section *section, const struct opt
         if (x->other != NULL && section->sample_name == NULL)
             check_reload(section, row, prefix, x->other);
     }
+    assert_int_equal(n_checked, n);
 }

@@ -53,6 +53,10 @@ static void sample_and_manual_list_every_option(void **state)
     for (size_t i = 0; i < daemon_schema.n_sections; i++) {
         const struct config_section *s = daemon_schema.sections[i];
         for (const struct option *row = s->rows; row < s->rows + s->n_rows; row++) {
+            if (row->type == &option_removed) {
+                assert_null(strstr(buf_cstr(&sample), row->key));
+                continue;
+            }
             char line[64];
             snprintf(line, sizeof(line), row->type != NULL ? "\n#%s = " : " %s", row->key);
             assert_non_null(strstr(buf_cstr(&sample), line));
