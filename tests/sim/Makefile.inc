@@ -75,5 +75,5 @@ world_libs = libagent.a $(CLIENT_LIBS) libbase_io.a $(PURE_LIBS)
 tests_sim_test_names_SOURCES = tests/sim/test_names.c tests/sim/expect.c tests/sim/expect.h $(world_sources)
 tests_sim_test_names_LDADD = $(world_libs)
 tests_sim_test_names_random_SOURCES = tests/sim/test_names_random.c tests/sim/names_judge.c tests/sim/names_judge.h \
-	$(world_sources)
+	tests/sim/names_known.c tests/sim/names_known.h $(world_sources)
 tests_sim_test_names_random_LDADD = $(world_libs)

@@ -11,6 +11,7 @@
 #define MARGIN_MS     (3 * SECOND) /* For the phase of the probes, and for spreading a result. */
 #define LEAVE_MS      (SILENT_MS + MARGIN_MS)
 #define PATIENCE_MS   (30 * SECOND + MARGIN_MS) /* How long a failing instance stays if it is needed. */
+#define FIREWALL_MS   (25 * SECOND) /* A check fails for good after 27 s, and may need 2 s to notice a repair. */
 #define DOWN_MS       (40 * SECOND)
 #define PAGE_MS       (SILENT_MS + PATIENCE_MS)
 #define REUSE_MS      12500 /* A stranger that comes sooner looks like the host that it replaces. */
@@ -97,7 +98,9 @@ static void track_network(const struct names_judge *j, const struct backend *b, 
     const struct world *w = j->world;
     if (!is_observable(w, b))
         r->unobservable_ms = w->now_ms;
-    if (backend_is_heard(b) && !backend_is_probeable(b))
+    if (backend_is_probeable(b))
+        r->probeable_ms = w->now_ms;
+    if (backend_is_heard(b) && since(j, r->probeable_ms) >= FIREWALL_MS)
         r->firewalled_ms = w->now_ms;
     bool gives_no_reply = backend_has(b, HOST_DIES) || !backend_is_probeable(b);
     if (gives_no_reply && is_blind(j))
@@ -290,6 +293,17 @@ static bool lacks_page(const struct names_judge *j, const struct name *name, con
     return can_page && is_overdue && has_server(j->world) && !name->is_paging;
 }
 
+static void record_error(struct names_judge *j, const struct name *name, enum name_error error, struct error_span *span)
+{
+    struct world *w = j->world;
+    if (span->first_ms == 0 || since(j, span->last_ms) > STEP_MS)
+        world_note(w, "ERROR in %s: %s", name->text, name_error_text(error));
+    if (span->first_ms == 0)
+        span->first_ms = w->now_ms;
+    span->last_ms = w->now_ms;
+    j->error_ms[error] += STEP_MS;
+}
+
 static void judge_name(struct names_judge *j, const struct name *name, struct name_record *r)
 {
     struct world *w = j->world;
@@ -303,13 +317,9 @@ static void judge_name(struct names_judge *j, const struct name *name, struct na
     for (unsigned s = 0; s < w->n_servers; s++)
         if (name->answers[s] != NO_ANSWER)
             judge_answer(j, name, &m, name->answers[s], has_error);
-    for (enum name_error error = 0; error < N_NAME_ERRORS; error++) {
-        if (has_error[error] && !r->has_error[error])
-            world_note(w, "ERROR in %s: %s", name->text, name_error_text(error));
+    for (enum name_error error = 0; error < N_NAME_ERRORS; error++)
         if (has_error[error])
-            j->error_ms[error] += STEP_MS;
-        r->has_error[error] = has_error[error];
-    }
+            record_error(j, name, error, &r->errors[error]);
 }
 
 void names_judge_step(struct names_judge *j)

@@ -14,7 +14,7 @@ enum name_error {
     DEAD_ALONE, /* It has outlasted the time for which a name may keep its last resorts. */
     STRANGER_SERVED,
     EMPTY_NAME,
-    EMPTY_BEHIND_FIREWALL, /* The instances that work have checks at the server, whose probes cannot reach them. */
+    EMPTY_BEHIND_FIREWALL, /* A firewall has kept the server's checks from every working instance for 25 s. */
     MISSING_PAGE,
     N_NAME_ERRORS
 };
@@ -25,21 +25,27 @@ const char *name_error_text(enum name_error error);
 struct backend_record {
     uint32_t heard_ms;
     uint32_t unobservable_ms; /* No check or probe of it reached the servers. */
-    uint32_t firewalled_ms;   /* Its client was heard, but probes did not reach it. */
-    uint32_t excused_ms;      /* It worked, changed its way of failing, or the servers could not notice its failure. */
-    uint32_t uncertain_ms;    /* It gave no reply to servers that were blind. */
-    uint32_t vacant_ms;       /* Its address had no stranger. */
-    uint32_t no_reply_ms; /* A duration: how long servers that were not blind have got no reply from its dead host. */
+    uint32_t probeable_ms;
+    uint32_t firewalled_ms; /* Its client was heard, but probes had not reached it for long enough to fail a check. */
+    uint32_t excused_ms;    /* It worked, changed its way of failing, or the servers could not notice its failure. */
+    uint32_t uncertain_ms;  /* It gave no reply to servers that were blind. */
+    uint32_t vacant_ms;     /* Its address had no stranger. */
+    uint32_t no_reply_ms;   /* A duration: how long servers that were not blind have got no reply from its dead host. */
     enum fault_kind failure; /* The latest one. */
     bool is_registered;      /* It is false if no rule keeps the registration until its client is heard again. */
     bool has_hidden_stranger;
+};
+
+/* The first and the latest step with an error. Both are 0 if there was none. */
+struct error_span {
+    uint32_t first_ms, last_ms;
 };
 
 struct name_record {
     uint32_t unproven_ms[BACKENDS_MAX]; /* The backend failed, or could not show the servers that it works. */
     bool is_proven[BACKENDS_MAX];
     uint32_t page_excused_ms;
-    bool has_error[N_NAME_ERRORS];
+    struct error_span errors[N_NAME_ERRORS];
 };
 
 struct names_judge { /* Start with zeros, apart from `world`. */

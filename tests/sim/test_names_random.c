@@ -1,6 +1,7 @@
 /* Random schedules of up to three faults, under the judge of names_judge.h. A seed chooses the layout and the faults.
  *
- *     test_names_random FIRST_SEED LAST_SEED     prints each schedule with an error, and the totals
+ *     test_names_random FIRST_SEED LAST_SEED     prints each schedule that differs from names_known.c, and the totals
+ *     test_names_random SEED                     prints that schedule in any case
  *     test_names_random                          tests the judge itself, with true and with falsified observations */
 #include <inttypes.h>
 #include <stdio.h>
@@ -10,6 +11,7 @@
 #include "base/minmax.h"
 #include "base/rng.h"
 #include "tests/sim/names_judge.h"
+#include "tests/sim/names_known.h"
 
 #define N_HOSTS    4
 #define ALL_HOSTS  HOSTS(1, N_HOSTS)
@@ -140,12 +142,12 @@ static unsigned error_set(const struct names_judge *judge)
 }
 
 struct totals {
-    unsigned n_failed;
+    unsigned n_passed, n_failed;
     unsigned n_schedules[N_NAME_ERRORS][N_LAYOUTS];
     uint64_t error_ms[N_NAME_ERRORS];
 };
 
-static void run_seed(uint64_t seed, struct totals *totals)
+static void run_seed(uint64_t seed, bool is_verbose, struct totals *totals)
 {
     const struct schedule s = choose_schedule(seed);
     const struct names_judge judge = run_schedule(&s, seed, NULL);
@@ -153,10 +155,11 @@ static void run_seed(uint64_t seed, struct totals *totals)
         totals->n_schedules[error][s.layout] += judge.error_ms[error] > 0;
         totals->error_ms[error] += judge.error_ms[error];
     }
-    if (error_set(&judge) != 0) {
-        totals->n_failed++;
+    bool has_passed = names_known_match(&judge);
+    totals->n_passed += has_passed;
+    totals->n_failed += !has_passed;
+    if (!has_passed || is_verbose)
         printf("seed %" PRIu64 " (%s)\n%s\n", seed, layout_name(s.layout), buf_cstr(&judge.world->timeline));
-    }
     world_free(judge.world);
 }
 
@@ -164,14 +167,14 @@ static bool run_seeds(uint64_t first, uint64_t last)
 {
     struct totals totals = {.n_failed = 0};
     for (uint64_t seed = first; seed <= last; seed++)
-        run_seed(seed, &totals);
+        run_seed(seed, first == last, &totals);
     printf("   standalone       cluster\n agent server  agent server  seconds\n");
     for (enum name_error error = 0; error < N_NAME_ERRORS; error++) {
         for (enum layout layout = 0; layout < N_LAYOUTS; layout++)
             printf("%6u ", totals.n_schedules[error][layout]);
         printf("%8" PRIu64 "  %s\n", totals.error_ms[error] / SECOND, name_error_text(error));
     }
-    printf("%u of %" PRIu64 " schedules have errors\n", totals.n_failed, last - first + 1);
+    printf("%u passed, %u failed\n", totals.n_passed, totals.n_failed);
     return totals.n_failed == 0;
 }
 
@@ -191,6 +194,13 @@ static void remove_the_unheard(const struct world *w, struct name *name)
             name->answers[0] &= ~b->host;
 }
 
+static void remove_the_unprobed(const struct world *w, struct name *name)
+{
+    for (const struct backend *b = w->backends; b < w->backends + w->n_backends; b++)
+        if (!backend_is_probeable(b))
+            name->answers[0] &= ~b->host;
+}
+
 static void never_page(const struct world *w, struct name *name)
 {
     name->is_paging = false;
@@ -202,6 +212,7 @@ static bool test_the_judge(void)
 {
     static const struct timed_fault death = {{HOST_DIES, HOST(3)}, START_MS, NO_END};
     static const struct timed_fault block = {{PORT_BLOCKED, ALL_HOSTS}, START_MS, NO_END};
+    static const struct timed_fault firewall = {{PROBES_DROPPED, HOST(3)}, START_MS, NO_END};
     static const struct timed_fault early_stranger = {{STRANGER_ARRIVES, HOST(3)}, START_MS + 5 * SECOND, NO_END};
     static const struct timed_fault late_stranger = {{STRANGER_ARRIVES, HOST(3)}, START_MS + 39 * SECOND, NO_END};
     const struct {
@@ -223,6 +234,12 @@ static bool test_the_judge(void)
          ERROR(DEAD_BESIDE_WORKING) | ERROR(STRANGER_SERVED)},
         {"an early stranger stays", {STANDALONE_AGENT, {death, early_stranger}, 2}, never_remove, 0},
         {"blocked hosts leave", {STANDALONE_AGENT, {block}, 1}, remove_the_unheard, ERROR(EMPTY_NAME)},
+        {"a firewall fails a check", {STANDALONE_SERVER, {firewall}, 1}, NULL, ERROR(EMPTY_BEHIND_FIREWALL)},
+        {"a firewall empties a name at once",
+         {STANDALONE_SERVER, {firewall}, 1},
+         remove_the_unprobed,
+         ERROR(EMPTY_NAME) | ERROR(EMPTY_BEHIND_FIREWALL)},
+        {"a firewall overrules an agent", {STANDALONE_AGENT, {firewall}, 1}, remove_the_unprobed, ERROR(EMPTY_NAME)},
         {"nothing pages", {STANDALONE_AGENT, {death}, 1}, never_page, ERROR(MISSING_PAGE)},
     };
     bool has_passed = true;
