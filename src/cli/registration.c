@@ -16,6 +16,13 @@ const char *registration_ttl(const char *text)
 
 int registration_option(const struct cli *cli, struct registration *r, const struct arg_row *row, char *value)
 {
+    /* This option takes up to 3 arguments, and registration_add_renew_timeout may add 2. */
+    if (r->n_options + 3 + 2 > CLIENT_ARGS_MAX)
+        return cli_usage(cli, "too many options");
+    if (row->key == REGISTRATION_KEY_SESSION) {
+        r->options[r->n_options++] = "SESSION"; /* The server chooses the lease, and logs the warning. */
+        return CLI_OK;
+    }
     const struct attribute *a = &attribute_table[row->key - REGISTRATION_KEY(0)];
     char *equals = a->type == ATTR_MAP ? strchr(value, '=') : NULL;
     if (a->type == ATTR_MAP && (equals == NULL || equals == value))
@@ -29,9 +36,6 @@ int registration_option(const struct cli *cli, struct registration *r, const str
         r->holder = value;
         return CLI_OK;
     }
-    /* This option takes up to 3 arguments, and registration_add_renew_timeout may add 2. */
-    if (r->n_options + 3 + 2 > CLIENT_ARGS_MAX)
-        return cli_usage(cli, "too many options");
     if (row->key == REGISTRATION_KEY(ATTRIBUTE_RENEW_TIMEOUT))
         r->renew_timeout = value;
     r->options[r->n_options++] = a->keyword;

@@ -107,20 +107,22 @@ class Subject(servers.Rollcalld):
         super().__init__(args.build, {
             **tls, "server.id": "n1", "http.listen": "127.0.0.1:0", "http.tls_listen": f"127.0.0.1:{self.https}",
             "registry.tls_mode": "allow",
-            "http.clients_per_address": 10000, "registry.services_dir": self.files, "registry.session_grace": "1s"},
+            "http.clients_per_address": 10000, "registry.services_dir": self.files},
             self.config)
-        self.session = send(self.registry, b"")
+        self.client = send(self.registry, b"")
 
     def service(self, i):
         return "web" if self.is_one_service or i == 0 else f"s{i}"
 
+    def register(self, numbers, ttl):
+        pipeline(self.client, (f"REGISTER {self.service(i)} {address(i)} {1000 + i % PER_HOST} ID i{i} TTL {ttl} "
+                               'TAG blue TAG v2 META version 1.2.3 META rack r7 CHECK "ttl 1h"' for i in numbers))
+
     def fill(self):
-        pipeline(self.session, (f"REGISTER {self.service(i)} {address(i)} {1000 + i % PER_HOST} ID i{i} TTL 1h SESSION "
-                                'TAG blue TAG v2 META version 1.2.3 META rack r7 CHECK "ttl 1h"'
-                                for i in range(self.n)))
+        self.register(range(self.n), "1h")
 
     def for_all(self, form):
-        pipeline(self.session, (form.format(self.service(i), f"i{i}") for i in range(self.n)))
+        pipeline(self.client, (form.format(self.service(i), f"i{i}") for i in range(self.n)))
 
     def longest_ms(self, action):
         self.call("PING")
@@ -157,15 +159,15 @@ class Subject(servers.Rollcalld):
         read_all(waiting)
 
     def wake_medium(self):
-        pipeline(self.session, (f"REGISTER medium 10.8.0.1 {i + 1} TTL 1h SESSION" for i in range(self.n // 100)))
+        pipeline(self.client, (f"REGISTER medium 10.8.0.1 {i + 1} ID m{i} TTL 1h" for i in range(self.n // 100)))
         self.wake("/v1/health/service/medium", self.clients)
 
     def watchers(self):
         watching = [send(self.registry, b"SUBSCRIBE feed\r\n") for _ in range(self.clients)]
         for s in watching:
             s.recv(100)
-        pipeline(self.session, (f"REGISTER feed 10.8.0.2 80 ID f{i} SESSION META at {time.time_ns()}"
-                                for i in range(100)))
+        pipeline(self.client, (f"REGISTER feed 10.8.0.2 80 ID f{i} META at {time.time_ns()}"
+                               for i in range(100)))
         read_all(watching, b'"f99"')
 
     def tool(self, *words):
@@ -178,9 +180,13 @@ class Subject(servers.Rollcalld):
         self.process.send_signal(signal.SIGHUP)
         self.wait("reloads", n + 1)
 
-    def close_session(self):
-        self.session.close()
-        self.wait("instances", 0)
+    def prepare_expiry(self):
+        others = ["web wake", "medium wake"]
+        others += [f"medium m{i}" for i in range(self.n // 100)]
+        others += [f"feed f{i}" for i in range(100)]
+        pipeline(self.client, (f"DEREGISTER {instance}" for instance in others))
+        for batch, ttl in servers.leases_that_end_together(self.n):
+            self.register(batch, ttl)
 
     def write_file(self):
         services = [{"name": self.service(i), "id": f"i{i}", "address": "10.6.0.1", "port": 80, "tags": ["blue"]}
@@ -247,8 +253,8 @@ def actions(s, hello):
         "rollcall export": partial(s.tool, "export", "--format", "prometheus"),
         "reload without changes": s.reload,
         "reload with a new TTL": partial(s.reload, "[dns]\nttl = 7s\n"),
-        "closing the session": lambda: (s.call("DEREGISTER web wake"), s.call("DEREGISTER medium wake"),
-                                        s.close_session()),
+        "pipelined REGISTER with a new lease": s.prepare_expiry,
+        "expiry of all leases": partial(s.wait, "instances", 0),
         "a service file with all instances": s.write_file,
         "reload with that file": partial(s.reload, "[dns]\nttl = 7s\n"),
         "draining a host that has all instances": partial(s.command, "HOST 10.6.0.1 DRAIN"),

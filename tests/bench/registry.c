@@ -1,5 +1,5 @@
 /* Benchmarks the registry on one thread without an event loop, using a million instances in 100,000 services. It covers
- * memory use, registration, renewal, simultaneous expiry of all leases, closing a large session, startup and shutdown.
+ * memory use, registration, renewal, simultaneous expiry of all leases, startup and shutdown.
  * Incremental work is also timed per slice, because the longest slice determines how long other work is delayed. `make
  * bench-registry` prints a table. */
 #include <inttypes.h>
@@ -15,7 +15,6 @@
 #include "model/registry/registry.h"
 
 #define PER_SERVICE  10
-#define SESSION_SIZE 100000
 #define LEASE_MS     30000
 #define AHEAD        16
 #define EXPIRY_SLICE 256 /* Same value as in platform/config/options.c. */
@@ -23,7 +22,6 @@
 static const struct registry_options options = {.lease_default_ms = LEASE_MS,
                                                 .lease_min_ms = 1000,
                                                 .lease_max_ms = 86400000,
-                                                .session_grace_ms = 5000,
                                                 .max_services = 10000000,
                                                 .max_instances = 1000000,
                                                 .expiry_slice = EXPIRY_SLICE};
@@ -139,11 +137,10 @@ static struct instance_spec *make_spec(uint64_t n)
     return d;
 }
 
-static void add(uint64_t n, uint64_t session, uint64_t now_ms)
+static void add(uint64_t n, uint64_t now_ms)
 {
     struct event ev = {.type = EVENT_REGISTER, .request = n + 1, .service = names[n].service};
     ev.u.reg.spec = make_spec(n);
-    ev.u.reg.session = session;
     step(&ev, now_ms);
     commit(now_ms);
     spec_unref(ev.u.reg.spec);
@@ -161,7 +158,7 @@ static void bench_register(void)
     make_registry(0);
     double from = seconds();
     for (uint64_t n = 0; n < instances; n++)
-        add(n, 0, 0);
+        add(n, 0);
     report("REGISTER, built and committed", instances, from);
     printf("%-46s %9zu bytes of the heap, %zu resident\n", "memory of an instance with its share of a service",
            (heap_bytes() - heap) / instances, (resident_bytes() - resident) / instances);
@@ -218,27 +215,6 @@ static void bench_mass_expiry(uint64_t now_ms)
     report("end of all leases at once, committed", instances, from);
 }
 
-static void bench_session(uint64_t now_ms)
-{
-    const struct event tick = {.type = EVENT_TIME};
-    struct event close = {.type = EVENT_SESSION_CLOSED, .u.closed.session = 7};
-    for (uint64_t n = 0; n < SESSION_SIZE; n++)
-        add(n, 7, now_ms);
-    const struct event *ev = &close;
-    double from = seconds();
-    uint64_t n = 0;
-    for (; ev == &close || registry_next_ms(registry) <= now_ms; ev = &tick) {
-        double begin = slice_begin();
-        step(ev, now_ms);
-        slice_end(begin);
-        n += effects.n;
-        effects_clear(&effects);
-    }
-    must(n == SESSION_SIZE);
-    report("end of a session, leases cut", n, from);
-    registry_free(registry);
-}
-
 static void bench_restore(void)
 {
     struct instance_spec **specs = malloc(instances * sizeof(struct instance_spec *));
@@ -265,7 +241,7 @@ static void bench_restore(void)
 int main(int argc, char **argv)
 {
     instances = argc > 1 ? strtoull(argv[1], NULL, 10) : 1000000;
-    must(instances >= SESSION_SIZE && instances <= UINT64_C(1) << 24);
+    must(instances > 0 && instances <= UINT64_C(1) << 24);
     effects_init(&effects);
     make_names();
     bench_register();
@@ -273,7 +249,7 @@ int main(int argc, char **argv)
     bench_renew("RENEW at random", true, 1000);
     bench_timers(LEASE_MS);
     bench_mass_expiry(100000);
-    bench_session(100000);
+    registry_free(registry);
     bench_restore();
     effects_fini(&effects);
     free(names);

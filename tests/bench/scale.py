@@ -33,15 +33,14 @@ class Bench:
         self.args, self.directory, self.progress = args, directory, progress
         self.count = args.services * names.PER_SERVICE
         self.big = self.count // 20
-        self.slice_s, self.grace_s = (0.1, 0.2) if args.quick else (1, 5)
+        self.slice_s = 0.1 if args.quick else 1
         self.server, self.generators, self.rows, self.facts = None, {}, [], []
 
     # ── DNS measurements ──
 
     def start(self):
         begin = time.monotonic()
-        self.server = servers.Rollcalld(self.args.build, {"dns.max_answers": ADDRESSES,
-                                                          "registry.session_grace": f"{self.grace_s * 1000:.0f}ms"})
+        self.server = servers.Rollcalld(self.args.build, {"dns.max_answers": ADDRESSES})
         self.facts.append(("startup with an empty registry", f"{(time.monotonic() - begin) * 1000:.0f} ms"))
         stable = STABLE * names.PER_SERVICE
         finish(self.load("register", self.count, stable, 0, 0, "TTL", "24h"))
@@ -99,8 +98,8 @@ class Bench:
 
     # ── phases ──
 
-    def fill(self, what, *words):
-        counts = self.during_load(what, self.load("register", 0, self.count, 0, 0, "TTL", LEASE, *words), at_least=1)
+    def fill(self, what):
+        counts = self.during_load(what, self.load("register", 0, self.count, 0, 0, "TTL", LEASE), at_least=1)
         self.facts.append((what, f"{counts['seconds']:.1f} s, {counts['requests'] / counts['seconds']:,.0f}/s"))
 
     def renewals(self):
@@ -131,14 +130,13 @@ class Bench:
                            f"{counts['longest_ms']:.0f} ms"))
 
     def expiry(self):
-        """Expires all leases at once by binding them to one session and closing its connection."""
         stay = STABLE * names.PER_SERVICE + self.big
-        self.fill(f"{self.count:,} register again, as one session", "SESSION")
+        for batch, ttl in servers.leases_that_end_together(self.count):
+            finish(self.load("register", batch.start, len(batch), 0, 0, "TTL", ttl))
+        servers.wait_for("the first expiry", lambda: self.instances() < stay + self.count, TIMEOUT_SECONDS)
         begin = time.monotonic()
-        self.during(f"the session ends: {self.count:,} expire simultaneously", lambda: self.instances() == stay)
-        took = time.monotonic() - begin
-        self.facts.append(("time from session close until all have expired",
-                           f"{took:.1f} s, including a grace period of {self.grace_s} s"))
+        self.during(f"{self.count:,} expire simultaneously", lambda: self.instances() == stay)
+        self.facts.append(("time from the first expiry to the last", f"{time.monotonic() - begin:.1f} s"))
         self.facts.append(("memory after expiry", f"{machine.rss_bytes(self.server.pid) / 1e6:,.0f} MB"))
 
     def run(self):

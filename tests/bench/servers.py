@@ -23,6 +23,14 @@ def free_port():
         return tcp.getsockname()[1]
 
 
+def leases_that_end_together(count, batch=2000, registrations_per_s=50000):
+    """Yields ranges of instance numbers, each with the TTL that ends at a common deadline if it is registered now."""
+    deadline = time.monotonic() + 2 + count / registrations_per_s
+    for first in range(0, count, batch):
+        ttl_s = max(deadline - time.monotonic(), 1)  # the default of lease_min
+        yield range(first, min(first + batch, count)), f"{ttl_s * 1000:.0f}ms"
+
+
 def wait_for(what, condition, seconds=READY_SECONDS):
     end = time.monotonic() + seconds
     while not condition():

@@ -113,7 +113,6 @@ static void set_options(struct nodes *nodes, const struct simulation_options *o)
         (struct registry_options){.lease_default_ms = 10000,
                                   .lease_min_ms = 1000,
                                   .lease_max_ms = 60000,
-                                  .session_grace_ms = 1000,
                                   .max_services = 10,
                                   .max_instances = 10,
                                   .expiry_slice = 100,

@@ -333,7 +333,6 @@ static void send_request(void)
     ev.request = ++m->n_requests;
     if (ev.type == EVENT_REGISTER) {
         ev.u.reg.spec = m->specs[id][rng_below(&m->rng, VARIANTS)];
-        ev.u.reg.session = rng_below(&m->rng, 3);
     } else if (ev.type == EVENT_DEREGISTER) {
         ev.u.deregister.hold_ms = rng_below(&m->rng, 3) == 0 ? 1500 : 0;
     } else if (ev.type == EVENT_DRAIN) {
@@ -425,9 +424,6 @@ static void random_event(void)
         flap_instance();
     } else if (dice < 86) {
         reload();
-    } else if (dice < 88) {
-        struct event ev = {.type = EVENT_SESSION_CLOSED, .u.closed.session = 1 + rng_below(&m->rng, 2)};
-        step(&ev);
     } else {
         m->now_ms += rng_below(&m->rng, 700);
         run_timers();
@@ -463,7 +459,6 @@ static void setup(uint64_t seed)
     static const struct registry_options o = {.lease_default_ms = 2000,
                                               .lease_min_ms = 1000,
                                               .lease_max_ms = 60000,
-                                              .session_grace_ms = 500,
                                               .max_services = 10,
                                               .max_instances = 10,
                                               .expiry_slice = 3,

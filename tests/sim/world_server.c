@@ -382,7 +382,6 @@ static void set_default_options(struct nodes *nodes, bool is_cluster)
     nodes->registry = (struct registry_options){.lease_default_ms = 30 * SECOND,
                                                 .lease_min_ms = SECOND,
                                                 .lease_max_ms = 24 * 3600 * SECOND,
-                                                .session_grace_ms = 5 * SECOND,
                                                 .max_services = NAMES_MAX,
                                                 .max_instances = BACKENDS_MAX,
                                                 .expiry_slice = 1000,

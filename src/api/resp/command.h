@@ -98,10 +98,9 @@ struct command_server {
 
 /* Per-connection protocol state. */
 struct command_client {
-    uint64_t id; /* unique within the process's lifetime; also serves as the session ID */
+    uint64_t id; /* unique within the process's lifetime */
     struct access_client access;
     bool is_resp3;
-    bool has_session;    /* the client used REGISTER ... SESSION, so the registry must learn of a disconnect */
     bool is_node;        /* the client is another cluster node, which may only proxy requests */
     bool is_uncertified; /* the server requires TLS, and the client has no certificate that a node could have */
     uint8_t address_len; /* 4 for IPv4, 16 for IPv6, or 0 for a Unix socket */
@@ -137,6 +136,7 @@ struct command_call {
     struct event event;
     struct actor proxied_by;       /* storage for event.actor of a PEER request */
     char own_host[KEEPER_MAX + 1]; /* storage for event.id of HOST @ADDRESS */
+    bool has_session_argument;     /* set for EVENT_REGISTER; the caller logs that SESSION has been removed */
     struct dns_name domain;        /* set for COMMAND_FLUSH */
 };
 

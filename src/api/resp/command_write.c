@@ -33,11 +33,11 @@ static enum command_outcome reply_unknown_option(struct command_call *call, size
     if (nearest_best(&near) != NULL)
         return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; did you mean %s?", at,
                             QUOTED_MAX, call->argv[at].text, nearest_best(&near));
-    for (size_t i = 0; i < ATTRIBUTE_SESSION && len < sizeof(names); i++)
+    for (size_t i = 0; i < N_REGISTER_OPTIONS && len < sizeof(names); i++)
         if (!attribute_table[i].is_internal)
             len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", i > 0 ? ", " : "",
                                     attribute_table[i].keyword);
-    return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; expected %s or SESSION", at,
+    return command_fail(call, ERR_BADARG, "argument %zu: unknown REGISTER option \"%.*s\"; expected one of %s", at,
                         QUOTED_MAX, call->argv[at].text, names);
 }
 
@@ -65,8 +65,14 @@ static bool register_parse(struct command_call *call, struct register_args *args
 {
     const struct attribute_lists lists = {args->tags, args->checks, args->meta, args->ports, args->region_addresses};
 
+    call->has_session_argument = false;
     for (size_t i = 4; i < call->argc;) {
         enum attribute_id id = find_option(&call->argv[i]);
+        if (id == N_REGISTER_OPTIONS && command_is(&call->argv[i], "SESSION")) {
+            call->has_session_argument = true;
+            i++;
+            continue;
+        }
         if (id == N_REGISTER_OPTIONS || attribute_table[id].is_internal) {
             (void)reply_unknown_option(call, i);
             return false;
@@ -102,6 +108,10 @@ static bool parse_lease(struct command_call *call, struct register_args *args)
                            args->in.ttl);
         return false;
     }
+    /* With SESSION, a client expects even a permanent instance to end with it. A lease does that, but would remove the
+     * working instance of a client that does not renew. RENEW_TIMEOUT shows that it does. */
+    if (ms == 0 && call->has_session_argument && args->in.renew_timeout != NULL)
+        ms = o->lease_default_ms;
     if (ms == 0 && !o->allow_permanent) {
         (void)command_fail(call, ERR_BADARG, "TTL 0 (permanent) needs allow_permanent in the server's configuration");
         return false;
@@ -137,14 +147,14 @@ static const char *own_host(const struct command_call *call, char out[KEEPER_MAX
 /* Returns the attribute KEEPER, or NULL unless a client that keeps renewing leaves its lease to the server. */
 static const char *keeper_of(const struct command_call *call, const struct spec_input *in, char out[KEEPER_MAX + 1])
 {
-    bool has_chosen_lease = in->ttl != NULL || in->session != NULL || in->lease_ms == 0;
+    bool has_chosen_lease = in->ttl != NULL || call->has_session_argument || in->lease_ms == 0;
     if (in->holder == NULL || has_chosen_lease)
         return NULL;
     return own_host(call, out);
 }
 
 /* REGISTER <service> <address> <port> [options]: builds the instance spec and returns COMMAND_EVENT, whose event holds
- * a reference to it, or writes an error reply. SESSION ties the instance to this connection. */
+ * a reference to it, or writes an error reply. */
 enum command_outcome command_register(struct command_call *call)
 {
     struct register_args args;
@@ -172,10 +182,6 @@ enum command_outcome command_register(struct command_call *call)
     call->event = (struct event){.type = EVENT_REGISTER, .service = call->argv[1].text, .id = spec->id};
     call->event.actor = &call->client->access.actor;
     call->event.u.reg.spec = spec;
-    if (args.in.session != NULL) {
-        call->event.u.reg.session = call->client->id;
-        call->client->has_session = true;
-    }
     return COMMAND_EVENT;
 }
 

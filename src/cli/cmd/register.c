@@ -71,15 +71,13 @@ static int register_own_address(struct cli *cli, struct registration r, bool sho
 int cli_cmd_register(struct cli *cli, struct args *a)
 {
     struct registration r = {.n_options = 0};
-    bool should_keep = false, is_session = false;
+    bool should_keep = false;
     const struct arg_row *row;
     while ((row = cli_next_option(cli, a)) != NULL) {
         if (row->key == KEY_KEEP) {
             should_keep = true;
             continue;
         }
-        if (row->key == REGISTRATION_KEY(ATTRIBUTE_SESSION))
-            is_session = true;
         if (registration_option(cli, &r, row, a->value) != CLI_OK)
             return CLI_USAGE;
     }
@@ -92,8 +90,6 @@ int cli_cmd_register(struct cli *cli, struct args *a)
         return CLI_USAGE;
     if (r.address == NULL && address_is_ip(a->operands[0]))
         return cli_usage(cli, "missing service name before the address %s", a->operands[0]);
-    if (is_session && !should_keep)
-        return cli_usage(cli, "--session requires --keep, which holds the connection open");
     registration_set_service(&r, a->operands[0]);
     if (r.address == NULL)
         return register_own_address(cli, r, should_keep);

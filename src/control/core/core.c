@@ -11,7 +11,7 @@
  * - An operation that the store rejects on submission is reported to the registry as failed at the end of the
  *   iteration. It is not ordered relative to the store's updates.
  * - A step that runs out of memory changes nothing. A request gets ERR_UNAVAILABLE; store updates and timers are
- *   retried after RETRY_MS. A closed session needs only a slot in the vector; without one, its leases expire normally.
+ *   retried after RETRY_MS.
  * - If cluster updates cannot be applied at the start of an iteration, its requests get ERR_UNAVAILABLE, because they
  *   would be evaluated against stale data.
  * - If the vector cannot grow, changes are published and replies are delivered early to free space.

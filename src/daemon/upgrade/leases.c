@@ -9,15 +9,19 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+#include "base/minmax.h"
 #include "daemon/server.h"
+
+#define RECONNECT_MS 5000 /* Every lease keeps at least this time, because its client has to reconnect. */
 
 /* Writes the line "REMAINING_MS SERVICE ID" for each instance of the service whose lease can expire. */
 static void write_service(const struct server *s, struct service *service, FILE *f)
 {
     LIST_FOR_EACH (struct instance, i, &service->ordered, link) {
-        uint64_t remaining_ms = registry_remaining_ms(s->registry, i, s->time->now_ms);
-        if (remaining_ms != UINT64_MAX)
-            fprintf(f, "%" PRIu64 " %s %s\n", remaining_ms, service->name, i->spec->id);
+        if (i->deadline_ms == UINT64_MAX)
+            continue;
+        uint64_t end_ms = MAX(i->deadline_ms, s->time->now_ms + RECONNECT_MS);
+        fprintf(f, "%" PRIu64 " %s %s\n", end_ms - s->time->now_ms, service->name, i->spec->id);
     }
 }
 

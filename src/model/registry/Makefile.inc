@@ -48,8 +48,6 @@ libregistry_a_SOURCES = \
 	src/model/registry/lease/lease.h \
 	src/model/registry/lease/overdue.c \
 	src/model/registry/lease/overdue.h \
-	src/model/registry/lease/session.c \
-	src/model/registry/lease/session.h \
 	src/model/registry/lease/silence.c \
 	src/model/registry/lease/silence.h \
 	src/model/registry/lease/timer.c \

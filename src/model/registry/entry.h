@@ -18,9 +18,7 @@ struct entry {
     struct instance pub; /* Must be the first member. */
     struct wheel_entry timer;
     struct op *pending;          /* The operation in flight, or NULL. Owned. */
-    struct binding *binding;     /* Link to the client session, or NULL. Owned. */
     uint64_t retry_ms : 55;      /* Earliest lease clock time to retry a failed write, or 0. */
-    bool is_shortened : 1;       /* The lease was shortened because its session closed. */
     bool is_delete_in_doubt : 1; /* This node sent a delete that may have committed or still could. */
     bool is_unsaved : 1;         /* Writing the current state to the store failed. */
     bool is_disguised : 1;       /* Of the stored record; see struct store_op. */

@@ -232,9 +232,6 @@ struct evidence instance_evidence(const struct instance *i, uint64_t now_ms);
 bool instance_has_only_standbys(const struct instance *i);
 /* Grades the evidence, and returns the finding with its state: starting, passing, warning or critical. */
 struct verdict evidence_verdict(const struct evidence *ev);
-/* Returns whether another node may take over an instance with local checks: it has no session, and no recent
- * takeover. */
-bool instance_is_movable(struct instance *i, uint64_t now_ms);
 /* Returns whether this node has accepted or refused a renewal of the instance since the previous call. */
 bool instance_take_heard(struct instance *i);
 

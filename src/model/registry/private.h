@@ -15,12 +15,11 @@ struct registry {
     struct instance_spec *default_check; /* The block that contains defaults.check. */
     uint64_t key, revision, next_ticket, last_order;
     uint32_t next_epoch;
-    struct map services, instances, ops, sessions, reserved;
+    struct map services, instances, ops, reserved;
     uint64_t reserved_digest;         /* Lets a reload with the same names skip the services. */
     struct map static_defs, resolved; /* Initialized on first use. */
     bool is_changing_static;          /* See registry_set_changing_static. */
     struct list order;                /* All services, in order of creation. */
-    struct list closing;              /* Closed sessions whose leases have yet to be shortened. */
     struct list cursors;              /* All open cursors. */
     struct wheel wheel;               /* Entry timers. */
     struct wheel protections;         /* Timeouts of the services in protection mode. */

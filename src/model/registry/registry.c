@@ -11,7 +11,6 @@
 #include "model/registry/cluster/proxy.h"
 #include "model/registry/cluster/replica.h"
 #include "model/registry/entry.h"
-#include "model/registry/lease/session.h"
 #include "model/registry/lease/silence.h"
 #include "model/registry/names.h"
 #include "model/registry/override/apply.h"
@@ -41,7 +40,6 @@ int registry_new(const struct registry_options *o, const struct service_policy *
     r->is_paused = r->has_gap = o->is_shared; /* A cluster node starts paused until its replica is loaded. */
     r->key = key;
     list_init(&r->order);
-    list_init(&r->closing);
     list_init(&r->cursors);
     list_init(&r->dead_entries);
     list_init(&r->dead_services);
@@ -65,7 +63,6 @@ int registry_new(const struct registry_options *o, const struct service_policy *
 static void free_entry_and_ops(struct registry *r, struct entry *e)
 {
     op_free(r, e->pending);
-    entry_unbind(r, e);
     entry_free(e);
 }
 
@@ -94,7 +91,6 @@ void registry_free(struct registry *r)
     map_fini(&r->services);
     map_fini(&r->instances);
     map_fini(&r->ops);
-    map_fini(&r->sessions);
     accounts_fini(&r->accounts);
     spec_unref(r->default_check);
     free(r);
@@ -129,8 +125,6 @@ static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms,
     case EVENT_SUSPICION:
         suspicion_event(r, ev, now_ms);
         return 0;
-    case EVENT_SESSION_CLOSED:
-        return session_closed_event(r, ev, now_ms, out);
     case EVENT_SYNC:
         return sync_event(r, ev, out);
     case EVENT_STORE:
@@ -168,8 +162,6 @@ uint64_t registry_next_ms(const struct registry *r)
 {
     if (r->is_paused)
         return UINT64_MAX;
-    if (!list_is_empty(&r->closing))
-        return 0;
     uint64_t entries_ms = wheel_next_ms(&r->wheel);
     uint64_t protections_ms = wheel_next_ms(&r->protections);
     return MIN(entries_ms, protections_ms);

@@ -50,7 +50,7 @@
 #define FLAP_HOLD_MAX_MS (10 * 60 * 1000) /* The longest suppression of a flapping instance. */
 
 struct registry_options {
-    uint32_t lease_default_ms, lease_min_ms, lease_max_ms, session_grace_ms;
+    uint32_t lease_default_ms, lease_min_ms, lease_max_ms;
     bool allow_permanent;
     uint32_t max_services, max_instances; /* max_instances applies per service. */
     uint32_t expiry_slice;                /* Maximum number of timers processed per step. */
@@ -70,20 +70,19 @@ enum event_type {
     EVENT_DEREGISTER,
     EVENT_DRAIN,
     EVENT_REPORT,
-    EVENT_OVERRIDE,       /* Submit EVENT_SYNC first. Without `id` it is for a service; without `service`, a host. */
-    EVENT_CONFIG,         /* Replaces the shared settings. Submit EVENT_SYNC first. */
-    EVENT_TOKEN,          /* Submit EVENT_SYNC first. The caller has checked the rights that it grants. */
-    EVENT_DISMISS,        /* Writes u.setting, which control/notify has prepared. */
-    EVENT_SILENCE,        /* Likewise. */
-    EVENT_PROBE_RESULT,   /* A health probe has finished. */
-    EVENT_SUSPICION,      /* The instance's host seems to be dead, or no longer does. Only its owner applies it. */
-    EVENT_SESSION_CLOSED, /* A client connection has closed. */
-    EVENT_SYNC,           /* Requests a reply once this node has applied all earlier commits of the cluster. */
-    EVENT_STORE,          /* An update from the store. Updates must be submitted in order. */
-    EVENT_TIME,           /* Processes the timers that are due. */
-    EVENT_OVERLAY,        /* Overrides an instance's state on this node, until the next write of the instance. */
-    EVENT_STAND_IN,       /* Starts or stops running the checks of an instance that another node owns. */
-    EVENT_RESOLVED,       /* New addresses for an instance's host name. Resubmit after ERR_NOMEM. */
+    EVENT_OVERRIDE,     /* Submit EVENT_SYNC first. Without `id` it is for a service; without `service`, a host. */
+    EVENT_CONFIG,       /* Replaces the shared settings. Submit EVENT_SYNC first. */
+    EVENT_TOKEN,        /* Submit EVENT_SYNC first. The caller has checked the rights that it grants. */
+    EVENT_DISMISS,      /* Writes u.setting, which control/notify has prepared. */
+    EVENT_SILENCE,      /* Likewise. */
+    EVENT_PROBE_RESULT, /* A health probe has finished. */
+    EVENT_SUSPICION,    /* The instance's host seems to be dead, or no longer does. Only its owner applies it. */
+    EVENT_SYNC,         /* Requests a reply once this node has applied all earlier commits of the cluster. */
+    EVENT_STORE,        /* An update from the store. Updates must be submitted in order. */
+    EVENT_TIME,         /* Processes the timers that are due. */
+    EVENT_OVERLAY,      /* Overrides an instance's state on this node, until the next write of the instance. */
+    EVENT_STAND_IN,     /* Starts or stops running the checks of an instance that another node owns. */
+    EVENT_RESOLVED,     /* New addresses for an instance's host name. Resubmit after ERR_NOMEM. */
 };
 
 struct event {
@@ -96,7 +95,6 @@ struct event {
     union {
         struct {
             struct instance_spec *spec; /* borrowed; the registry takes its own reference */
-            uint64_t session;           /* ID of the connection to bind the lease to (SESSION), or 0. */
             bool is_imported;           /* Sent by an importer; see spec_is_imported. Any lease is valid. */
             bool no_takeover;           /* ERR_MOVED if the ID has another ServiceID, or another node and endpoint. */
             bool is_id_per_client;      /* For no_takeover, another CLIENT counts like another node. */
@@ -137,9 +135,6 @@ struct event {
             bool is_on;
             uint32_t min_interval_ms; /* See struct instance_checks. */
         } stand_in;
-        struct {
-            uint64_t session;
-        } closed;
         struct address_set *resolved;      /* NULL if there is no address. The registry takes a reference. */
         const struct store_update *update; /* If its revision is 0, the registry assigns one. */
     } u;
@@ -221,9 +216,6 @@ typedef int store_op_fn(const struct store_op *op, void *arg);
 int registry_save(const struct registry *r, uint64_t now_ms, store_op_fn *each, void *arg) MUST_CHECK;
 /* Like registry_save, but only for the expiries and health changes that a standalone store has failed to write. */
 int registry_save_failed(const struct registry *r, store_op_fn *each, void *arg) MUST_CHECK;
-/* Returns the remaining lease time to hand to a new process, or UINT64_MAX if permanent. It is at least
- * session_grace_ms, so that clients have time to reconnect, and exactly that for a lease that is bound to a session. */
-uint64_t registry_remaining_ms(const struct registry *r, struct instance *i, uint64_t now_ms);
 /* Shortens a restored lease to at most `left_ms`. Ignores unknown instances, and silent ones, whose rest is only the
  * latest extension and may end before this process has evidence for the next. Returns 0 or ERR_NOMEM. */
 int registry_shorten(struct registry *r, const char *service, const char *id, uint64_t left_ms, uint64_t now_ms,

@@ -56,7 +56,7 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
     entry_append(r, e, now_ms);
     restore_health(r, e, rec, spec_check_tags(rec->spec, tags));
     overdue_restore(e, verdict_of(rec->state, rec->finding), now_ms);
-    e->pub.deadline_ms = lease_end(r, e, false, now_ms);
+    e->pub.deadline_ms = lease_end(r, e, now_ms);
     entry_set_verdict(r, e, entry_desired_verdict(e, now_ms));
     change_add(r, out, e, CHANGE_REGISTERED, STATE_NONE)->old_spec = NULL;
     entry_arm(r, e, now_ms);

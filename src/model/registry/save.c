@@ -90,18 +90,6 @@ int registry_save_failed(const struct registry *r, store_op_fn *each, void *arg)
     return rc;
 }
 
-uint64_t registry_remaining_ms(const struct registry *r, struct instance *i, uint64_t now_ms)
-{
-    uint64_t grace_ms = r->options.session_grace_ms;
-    if (i->deadline_ms == UINT64_MAX)
-        return UINT64_MAX;
-    /* A lease that is bound to a session gets only the grace period, because its connection is about to close. */
-    bool is_bound = entry_of(i)->binding != NULL;
-    if (is_bound || i->deadline_ms < now_ms + grace_ms)
-        return grace_ms;
-    return i->deadline_ms - now_ms;
-}
-
 int registry_shorten(struct registry *r, const char *service, const char *id, uint64_t left_ms, uint64_t now_ms,
                      struct effects *out)
 {

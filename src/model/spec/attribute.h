@@ -87,14 +87,13 @@
     ONE(CREDENTIAL, credential, "", "", NULL, "start of the hash of the secret that has registered the instance", \
         .type = ATTR_STRING, .max = CREDENTIAL_LEN, .is_internal = true, .is_hidden = true)
 
-/* All options of REGISTER. ID, TTL and SESSION are parsed like attributes, but each interface treats them specially. */
+/* All options of REGISTER. ID and TTL are parsed like attributes, but each interface treats them specially. */
 #define OPTIONS_WITH(ONE, MANY, INTERNAL) \
     ONE(ID, id, "ID id", "id", "ID", "instance ID (default: derived from the address and port)", .type = ATTR_STRING) \
     ONE(TTL, ttl, "TTL duration", "ttl", "DURATION", \
         "lease duration, such as 30s; 0 is permanent (default: set by the server)", .type = ATTR_STRING) \
     ATTRIBUTE_TABLE(ONE, MANY) \
-    INTERNAL_ATTRIBUTES(INTERNAL) \
-    ONE(SESSION, session, "SESSION", "session", NULL, "shorten the lease when the connection closes", .type = ATTR_FLAG)
+    INTERNAL_ATTRIBUTES(INTERNAL)
 /* clang-format on */
 
 #define ATTRIBUTE_SKIP(...)
@@ -105,7 +104,7 @@ enum attribute_id { ALL_OPTIONS(ATTRIBUTE_ENUM, ATTRIBUTE_ENUM) N_REGISTER_OPTIO
 _Static_assert(N_REGISTER_OPTIONS <= 32, "sets of attributes are 32-bit masks");
 
 /* Iterates over the rows of ATTRIBUTE_TABLE and INTERNAL_ATTRIBUTES. */
-#define ATTRIBUTE_FOREACH(id) for (enum attribute_id id = ATTRIBUTE_TTL + 1; id < ATTRIBUTE_SESSION; id++)
+#define ATTRIBUTE_FOREACH(id) for (enum attribute_id id = ATTRIBUTE_TTL + 1; id < N_REGISTER_OPTIONS; id++)
 
 #define ATTRIBUTE_FLAG_SET "yes" /* the text of a flag that is set */
 

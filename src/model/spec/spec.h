@@ -121,7 +121,7 @@ struct region_input {
 
 struct spec_input {
     /* The single values as text (id, weight, region, ...), or NULL for the default. The default ID is derived from the
-     * address and the port. spec_new ignores `ttl` and `session`. */
+     * address and the port. spec_new ignores `ttl`. */
     ALL_OPTIONS(SPEC_INPUT_MEMBER, ATTRIBUTE_SKIP)
     const char *address; /* "10.0.0.5", "2001:db8::1", both separated by a comma, or a host name. */
     const char *port;    /* decimal text, 0..65535; 0 means none or unknown */

@@ -133,7 +133,7 @@ static int reject_line(const char *line, struct err *e)
         const char *between = ", ";
         if (len == 0)
             between = "";
-        else if (id + 1 == ATTRIBUTE_SESSION) /* the last attribute */
+        else if (id + 1 == N_REGISTER_OPTIONS) /* the last attribute */
             between = " or ";
         bool is_in_text = attribute_table[id].member == 0; /* Stores save the weight and priority separately. */
         if (is_in_text && len < sizeof(names))

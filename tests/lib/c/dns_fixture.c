@@ -23,7 +23,6 @@ static const struct registry_options registry_defaults = {
     .lease_default_ms = 30000,
     .lease_min_ms = 1000,
     .lease_max_ms = 86400000,
-    .session_grace_ms = 5000,
     .allow_permanent = true,
     .max_services = 1000000,
     .max_instances = 2000000,

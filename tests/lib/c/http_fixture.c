@@ -56,7 +56,6 @@ void http_fixture_init(struct http_fixture *w, const char *tokens)
     w->options = (struct registry_options){.lease_default_ms = 30000,
                                            .lease_min_ms = 1000,
                                            .lease_max_ms = 86400000,
-                                           .session_grace_ms = 5000,
                                            .allow_permanent = true,
                                            .max_services = 100,
                                            .max_instances = 20000,

@@ -74,10 +74,6 @@ static void connect_client(struct protocol_fixture *w, uint64_t id)
 
 static void disconnect_client(struct protocol_fixture *w)
 {
-    struct event ev = {.type = EVENT_SESSION_CLOSED, .u.closed.session = w->client.id};
-
-    if (w->client.has_session)
-        core_event(w->core, &ev, &w->time);
     command_client_fini(&w->client);
     reply_fifo_fini(&w->pending_replies);
     buf_reset(&w->in);
@@ -93,7 +89,6 @@ static const struct registry_options defaults = {
     .lease_default_ms = 30000,
     .lease_min_ms = 1000,
     .lease_max_ms = 86400000,
-    .session_grace_ms = 5000,
     .allow_permanent = true,
     .max_services = 100,
     .max_instances = 100,

@@ -45,7 +45,7 @@ struct protocol_fixture {
 /* `password` is NULL to disable authentication. Aborts on failure. */
 void protocol_fixture_init(struct protocol_fixture *w, const char *password);
 void protocol_fixture_fini(struct protocol_fixture *w);
-/* Closes the client connection, which ends its session, and opens a new one. */
+/* Closes the client connection and opens a new one. */
 void protocol_reconnect(struct protocol_fixture *w);
 /* Processes bytes from the client and runs one event loop iteration. Appends the replies, followed by any WATCH events,
  * to w->out. */

@@ -344,9 +344,7 @@ static void do_register(struct registry_fixture *w, const struct words *a)
                        .request = ++w->next_request,
                        .service = a->at[1],
                        .actor = script_actor(w, a),
-                       .u.reg = {.spec = d,
-                                 .session = script_number(script_option(a, "session", 0)),
-                                 .is_imported = script_option(a, "imported", 0) != NULL}};
+                       .u.reg = {.spec = d, .is_imported = script_option(a, "imported", 0) != NULL}};
     script_step(w, &ev);
     spec_unref(d);
 }
@@ -442,12 +440,6 @@ static void do_probe(struct registry_fixture *w, const struct words *a)
 static void do_sync(struct registry_fixture *w, const struct words *a)
 {
     const struct event ev = {.type = EVENT_SYNC, .request = ++w->next_request};
-    script_step(w, &ev);
-}
-
-static void do_close(struct registry_fixture *w, const struct words *a)
-{
-    struct event ev = {.type = EVENT_SESSION_CLOSED, .u.closed.session = script_number(a->at[1])};
     script_step(w, &ev);
 }
 
@@ -617,7 +609,6 @@ static const struct {
                 {"undrain", 3, do_write},
                 {"report", 4, do_write},
                 {"probe", 5, do_probe},
-                {"close", 2, do_close},
                 {"store", 2, do_store},
                 {"commit", 2, do_commit},
                 {"refuse", 2, do_commit},
@@ -667,7 +658,6 @@ void registry_fixture_init(struct registry_fixture *w)
         .options = {.lease_default_ms = 30000,
                     .lease_min_ms = 1000,
                     .lease_max_ms = 86400000,
-                    .session_grace_ms = 5000,
                     .allow_permanent = true,
                     .max_services = 1000,
                     .max_instances = 100000,

@@ -8,10 +8,10 @@
  * Commands (quote a value that contains spaces, as in key="two words"):
  *     at T                       advances the clock to T
  *     register SERVICE ID|- ADDRESS PORT [ttl= weight= priority= tag= meta=k=v port=name:number check=
- *                                         session= imported=yes check_tags=a,b author= holder= keeper= silent=]
+ *                                         imported=yes check_tags=a,b author= holder= keeper= silent=]
  *     renew SERVICE ID | deregister SERVICE ID [hold=T unhold=yes crashed=yes] | drain SERVICE ID | undrain SERVICE ID
  *     report SERVICE ID STATUS [note check= provisional=yes]
- *     probe SERVICE ID INDEX STATUS [output] [epoch=N] | close SESSION
+ *     probe SERVICE ID INDEX STATUS [output] [epoch=N]
  *     set SERVICE [ID] [weight= priority= answer= reset=yes force=yes] | host HOST [reason= reset=yes]
  *                                changes an override; these, the requests above and `replicate` accept by=ACTOR
  *     restore-setting KEY VALUE  loads a stored override; a ';' in VALUE stands for a newline

@@ -163,7 +163,6 @@ def test_usage_errors_suggest_a_fix(server):
         (["import"], "import: missing file name ("),
         (["renew", "web", "a", "b"], 'unexpected argument "b"'),
         (["register", "web", "10.0.0.1", "80", "--meta", "k"], 'invalid --meta "k": expected KEY=VALUE'),
-        (["register", "web", "10.0.0.1", "80", "--session"], "--session requires --keep"),
         (["--timeout", "soon", "ls"], 'invalid --timeout "soon": expected a duration'),
         ([], "missing command"),
     ]:

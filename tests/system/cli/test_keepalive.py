@@ -111,14 +111,6 @@ def test_keep_retries_during_a_reregistration_block(server):
         assert cli.end(signal.SIGTERM) == 0
 
 
-def test_session_ends_with_its_client(server):
-    s = server(options={"registry.session_grace": "100ms"})
-    with CliProcess(s, "register", "--keep", "--session", "web", "10.0.0.1", "80", "--ttl", "1h") as cli:
-        cli.wait_line("registered")
-        cli.end(signal.SIGKILL)
-        wait_until(lambda: s.query_records("web.service.local", "A") == [], what="the session's lease expires")
-
-
 def test_watch_prints_snapshot_and_changes(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "CHECK", "ttl 1h", "TTL", 0)

@@ -146,7 +146,7 @@ def backup(node):
 
 def test_backup_is_identical_at_every_node_and_after_a_restore(cluster):
     c, rng, n_checks = cluster(nodes=2), random.Random(1), 0
-    unused = set(re.findall(r"\[([A-Z_]+)", str(c[0].call("HELP", "REGISTER")))) - {"ID", "SESSION"}
+    unused = set(re.findall(r"\[([A-Z_]+)", str(c[0].call("HELP", "REGISTER")))) - {"ID"}
     assert "WEIGHT" in unused
     for i in range(60):
         service, options = rng.choice(["web", "User_Service"]), random_options(rng)

@@ -23,7 +23,7 @@ def test_lease_outlasts_the_acknowledgements_of_a_slower_node(cluster):
         instance = ("web", "10.0.0.1", 80, "ID", "a", "TTL", LEASE_S)
         slow.call("REGISTER", *instance)
         etcd.block()
-        fast.call("REGISTER", *instance, "SESSION")  # moves the instance
+        fast.call("REGISTER", *instance, "WEIGHT", 2)  # A change moves the instance.
         promised = 0
 
         def has_expired():

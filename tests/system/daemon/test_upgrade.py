@@ -3,6 +3,7 @@
 import json
 import socket
 import threading
+import time
 import urllib.request
 
 import pytest
@@ -12,7 +13,6 @@ from event_stream import EventStream
 from http_target import HttpTarget
 from listing import ids, instance, pairs, state
 from ports import free_port
-from resp_client import RespClient
 from steady_load import SteadyLoad
 from upgrade import NAME, STORES, addresses
 from upstream import ADDRESS, Upstream, drop
@@ -77,19 +77,18 @@ def test_state_is_preserved(server, store):
 
 @pytest.mark.parametrize("store", STORES)
 def test_remaining_lease_time_is_preserved(server, store):
-    """A session loses its connection, so its leases are shortened to the grace period."""
-    s = server(options={"registry.session_grace": "1m", **STORES[store]}, **addresses())
+    s = server(options=STORES[store], **addresses())
 
     def left(id):
         return instance(s, "web", id)["remaining_ms"] / 1000
 
-    with RespClient((s.registry_host, s.registry_port)) as client:
-        client.call("REGISTER", "web", "10.0.0.1", 80, "ID", "mine", "TTL", "1h", "SESSION")
-        client.call("REGISTER", "web", "10.0.0.1", 81, "ID", "late", "TTL", "1m")
-        client.call("REGISTER", "web", "10.0.0.1", 82, "ID", "a", "TTL", "1h")
-        wait_until(lambda: left("a") <= 3598, what="part of the lease has elapsed")
-        s.replace()
-    assert 3000 < left("a") <= 3598 and left("mine") <= 60 and 0 < left("late") <= 60
+    s.call("REGISTER", "web", "10.0.0.1", 81, "ID", "late", "TTL", "6s")
+    s.call("REGISTER", "web", "10.0.0.1", 82, "ID", "a", "TTL", "1h")
+    wait_until(lambda: left("a") <= 3598, what="part of the lease has elapsed")
+    began = time.monotonic()
+    s.replace()
+    assert 3000 < left("a") <= 3598
+    assert 5 >= left("late") > 4.9 - (time.monotonic() - began), "its client has 5 s to reconnect"
     s.call("RENEW", "web", "a")
     assert left("a") > 3598
 

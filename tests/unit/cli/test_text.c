@@ -202,16 +202,16 @@ static void options_build_register_command(void **state)
     const struct arg_row meta_row = {REGISTRATION_KEY(ATTRIBUTE_META), 0, "meta", "KEY=VALUE", ""},
                          port_row = {REGISTRATION_KEY(ATTRIBUTE_PORT), 0, "named-port", "NAME=N", ""},
                          tag_row = {REGISTRATION_KEY(ATTRIBUTE_TAG), 0, "tag", "TAG", ""},
-                         session_row = {REGISTRATION_KEY(ATTRIBUTE_SESSION), 0, "session", NULL, ""};
+                         bound_row = {REGISTRATION_KEY(ATTRIBUTE_BOUND), 0, "bound", NULL, ""};
     assert_int_equal(registration_option(&cli, &r, &tag_row, tag), CLI_OK);
     assert_int_equal(registration_option(&cli, &r, &meta_row, meta), CLI_OK);
     assert_int_equal(registration_option(&cli, &r, &port_row, port), CLI_OK);
-    assert_int_equal(registration_option(&cli, &r, &session_row, NULL), CLI_OK);
+    assert_int_equal(registration_option(&cli, &r, &bound_row, NULL), CLI_OK);
     assert_int_equal(registration_option(&cli, &r, &meta_row, bad), CLI_USAGE);
     assert_int_equal(registration_option(&cli, &r, &meta_row, empty), CLI_USAGE);
     const char *words[CLIENT_ARGS_MAX + 4];
-    const char *const expected[] = {"REGISTER", "web", "10.0.0.1", "80",      "TAG",      "v2",     "META",
-                                    "k",        "v=w", "PORT",     "metrics", "9100/udp", "SESSION"};
+    const char *const expected[] = {"REGISTER", "web", "10.0.0.1", "80",      "TAG",      "v2",   "META",
+                                    "k",        "v=w", "PORT",     "metrics", "9100/udp", "BOUND"};
     assert_int_equal(registration_argv(&r, NULL, words), 13);
     for (size_t i = 0; i < 13; i++)
         assert_string_equal(words[i], expected[i]);

@@ -84,7 +84,7 @@ static int add_client(struct protocol_server *c, int fd, bool is_unix)
     return 0;
 }
 
-/* Frees the connection and its slot without reporting the end of its session to the core. */
+/* Frees the connection and its slot without reporting the disconnect. */
 static void release_slot(struct conn *conn)
 {
     struct protocol_server *c = conn->server;
@@ -107,14 +107,10 @@ static void release_slot(struct conn *conn)
 void conn_release(struct conn *conn)
 {
     struct protocol_server *c = conn->server;
-    struct event ev = {.type = EVENT_SESSION_CLOSED, .u.closed.session = conn->client.id};
-    bool has_session = conn->client.has_session;
 
     if (conn->client.heartbeat_key != 0)
         suspicions_disconnected(c->shared.suspicions, conn->client.heartbeat_key);
     release_slot(conn);
-    if (has_session)
-        core_event(c->core, &ev, c->shared.time);
 }
 
 /* ── accepting ── */

@@ -29,7 +29,7 @@ struct protocol_server;
  * the objects in `deps`. Configure the server before adding listeners. Returns 0 or ERR_NOMEM. */
 int protocol_server_new(const struct protocol_module_deps *deps, const struct command_tasks *tasks,
                         struct protocol_server **out) MUST_CHECK;
-/* Closes all connections without reporting closed sessions to the core. Call before core_free. Accepts NULL. */
+/* Closes all connections without reporting the disconnects to the core. Call before core_free. Accepts NULL. */
 void protocol_server_free(struct protocol_server *c);
 /* Adds a non-blocking listening socket, which the caller closes after freeing the server. Returns 0 or ERR_NOMEM. */
 int protocol_server_listen(struct protocol_server *c, int fd) MUST_CHECK;

@@ -75,8 +75,9 @@ struct protocol_server {
     struct protocol_counts counts;
     struct conn_slot *slots; /* owned array of n_slots entries */
     uint32_t n_slots, free_slot;
-    uint64_t last_client;      /* ID of the most recently accepted client */
-    uint64_t next_auth_log_ms; /* monotonic time before which authentication failures are not logged */
+    uint64_t last_client;         /* ID of the most recently accepted client */
+    uint64_t next_auth_log_ms;    /* monotonic time before which authentication failures are not logged */
+    uint64_t next_session_log_ms; /* the same for the argument SESSION */
     struct list dirty, watching, lingering;
     struct admission admission;
     struct handshakes handshakes;
@@ -97,7 +98,7 @@ struct protocol_server {
 
 /* server.c */
 void protocol_arm_linger(struct protocol_server *c); /* starts the timer that closes lingering connections */
-void conn_release(struct conn *c); /* frees the connection and its slot, and reports the end of its session */
+void conn_release(struct conn *c);                   /* frees the connection and its slot, and reports the disconnect */
 /* Charges the connection with its buffers, and closes connections while all of them together hold too much memory. May
  * free any connection, including `c`. */
 void conn_charge_buffers(struct conn *c);
@@ -130,7 +131,7 @@ void conn_abort(struct conn *c);
 /* Called when it is the connection's turn to run the requests that it has buffered. */
 void conn_resume(struct slice *slice);
 /* Applies new tokens. If the client's rights change, a connection with a watch or LIST closes. Any other stays open, so
- * that the client can send AUTH again without losing its session. */
+ * that the client can send AUTH again. */
 void conn_reauthorize(struct conn *c);
 /* Queues the encoded error `reply`, discards buffered requests, and closes the connection once the output is sent. */
 void conn_refuse(struct conn *c, const char *reply);

@@ -62,8 +62,8 @@ static bool is_renewal(const struct op *op)
 }
 
 /* Returns whether a renewal must write the instance to the store again. For this node's instance, that defeats an
- * earlier delete that could still commit. For another node's, it takes ownership, which is needed if the request has a
- * session or the owner is unreachable, but never happens to a host-bound instance. */
+ * earlier delete that could still commit. For another node's, it takes ownership, which is needed if the owner is
+ * unreachable, but never happens to a host-bound instance. */
 static bool needs_rewrite(const struct op *op)
 {
     const struct entry *e = op->entry;
@@ -71,8 +71,7 @@ static bool needs_rewrite(const struct op *op)
         return e->is_delete_in_doubt;
     if (spec_is_bound(e->pub.spec))
         return false;
-    bool has_session = op->binding != NULL; /* Only this node sees the connection close. */
-    return has_session || e->pub.owner == op->unreachable;
+    return e->pub.owner == op->unreachable;
 }
 
 /* Returns whether a renewal that needs a rewrite leaves the instance with its owner, which has a session and runs its
@@ -84,7 +83,7 @@ static bool keeps_owner(const struct op *op, uint64_t now_ms)
     bool has_checks = spec_is_checked_by_server(i->spec, i->service->policy.check);
     if (i->owner == NULL || !i->owner->is_live || !has_checks)
         return false;
-    if (op->must_take_over || op->binding != NULL || op->cause == OP_REPORT)
+    if (op->must_take_over || op->cause == OP_REPORT)
         return false;
     enum instance_state state = instance_stored_state(i);
     if (state == STATE_LOST)
@@ -351,7 +350,7 @@ static bool commit_put(struct registry *r, struct op *op, const struct store_upd
     entry_set_owner(e, NULL);
     apply_committed(r, op, update, must_restart, now_ms, out);
     if (update->owner != NULL)
-        entry_hand_over(r, e, update->owner);
+        entry_hand_over(e, update->owner);
     else if (is_takeover)
         take_over_checks(e, old_spec, old, was_stand_in, now_ms);
     if (is_takeover && op->cause == OP_ADOPT) {

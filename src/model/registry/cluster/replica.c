@@ -1,7 +1,7 @@
 /* Handles unsolicited updates from a cluster store: writes by other nodes, orphaned instances, and pauses.
  *
  * Replicated writes arrive in revision order and immediately replace the local record. An instance that another node
- * owns has no local deadline, session or checks. When this node becomes the owner, the instance gets a full lease and
+ * owns has no local deadline or checks. When this node becomes the owner, the instance gets a full lease and
  * keeps its last known state until the local checks change it.
  *
  * Special cases:
@@ -77,7 +77,7 @@ static void start_local_lease(struct registry *r, const struct replica_update *c
     struct entry *e = c->entry;
     const struct store_record *rec = c->rec;
     struct verdict v = verdict_of(rec->state, rec->finding);
-    e->pub.deadline_ms = lease_end(r, e, false, now_ms);
+    e->pub.deadline_ms = lease_end(r, e, now_ms);
     overdue_restore(e, v, now_ms);
     bool is_newly_owned = e->pub.owner != NULL || e->pub.state == STATE_NONE;
     if (!is_newly_owned || has_failed_with_node(rec))
@@ -97,7 +97,7 @@ static void change_owner(struct registry *r, const struct replica_update *c, uin
     struct entry *e = c->entry;
     if (c->rec->owner != NULL) {
         if (!c->keeps_results)
-            entry_hand_over(r, e, c->rec->owner);
+            entry_hand_over(e, c->rec->owner);
     } else if (c->starts_lease) {
         start_local_lease(r, c, now_ms);
     } else if (has_failed_with_node(c->rec) && instance_n_checks(&e->pub) > 0) {
@@ -149,7 +149,7 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
     else if (c->rec->has_failed_since) /* A failure is known that the store does not have yet. */
         set_overlay(r, e, failure);
     if (may_be_renewal(c))
-        e->pub.deadline_ms = lease_end(r, e, false, now_ms);
+        e->pub.deadline_ms = lease_end(r, e, now_ms);
     struct registry_change *change = change_add(r, out, e, c->kind, old);
     change->old_spec = old_spec;
     change->reason = c->rec->health_reason;

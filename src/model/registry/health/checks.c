@@ -184,11 +184,6 @@ bool entry_is_outdated(const struct entry *e, uint64_t now_ms)
     return entry_may_need_disguise(e) && entry_needs_disguise(e, stored) != e->is_disguised;
 }
 
-bool instance_is_movable(struct instance *i, uint64_t now_ms)
-{
-    return entry_of(i)->binding == NULL && i->checks->movable_ms <= now_ms; /* A takeover would end a SESSION. */
-}
-
 /* ── deadlines ── */
 
 uint64_t checks_due_ms(const struct entry *e)

@@ -7,7 +7,6 @@
 #include "model/registry/emit.h"
 #include "model/registry/entry.h"
 #include "model/registry/lease/overdue.h"
-#include "model/registry/lease/session.h"
 #include "model/registry/lease/timer.h"
 #include "model/registry/private.h"
 
@@ -25,24 +24,17 @@ uint64_t lease_slack(const struct registry *r, const struct entry *e)
     return r->options.lease_slack_ms + e->pub.spec->lease_ms / DRIFT_DIVISOR;
 }
 
-uint64_t lease_end(const struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms)
+uint64_t lease_end(const struct registry *r, const struct entry *e, uint64_t now_ms)
 {
-    uint64_t end_ms = UINT64_MAX;
-    if (e->pub.spec->lease_ms != 0)
-        end_ms = now_ms + e->pub.spec->lease_ms + lease_slack(r, e);
-    uint64_t grace_end_ms = now_ms + r->options.session_grace_ms;
-    e->is_shortened = is_shortened && grace_end_ms < end_ms;
-    if (e->is_shortened)
-        return grace_end_ms;
-    return end_ms;
+    if (e->pub.spec->lease_ms == 0)
+        return UINT64_MAX;
+    return now_ms + e->pub.spec->lease_ms + lease_slack(r, e);
 }
 
-void lease_renew(struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms, struct effects *out)
+void lease_renew(struct registry *r, struct entry *e, uint64_t now_ms, struct effects *out)
 {
     uint64_t old = e->pub.deadline_ms;
-    if (binding_is_closed(e->binding))
-        entry_unbind(r, e); /* The renewal came after the session closed, so do not shorten it. */
-    e->pub.deadline_ms = lease_end(r, e, is_shortened, now_ms);
+    e->pub.deadline_ms = lease_end(r, e, now_ms);
     lease_changed(out, e, old);
     e->pub.was_heard = true;
     bool has_new_timeout = overdue_restart(e, now_ms);
@@ -71,10 +63,7 @@ void entry_extend_after_pause(struct registry *r, struct entry *e, struct effect
     uint64_t old_ms = e->pub.deadline_ms;
     if (r->resumed_ms == 0 || !entry_is_registered(e) || e->pub.owner != NULL)
         return;
-    uint64_t duration_ms = e->pub.spec->lease_ms;
-    if (e->is_shortened)
-        duration_ms = r->options.session_grace_ms;
-    uint64_t earliest_ms = r->resumed_ms + remainder_after_pause_ms(duration_ms) + lease_slack(r, e);
+    uint64_t earliest_ms = r->resumed_ms + remainder_after_pause_ms(e->pub.spec->lease_ms) + lease_slack(r, e);
     if (old_ms < earliest_ms) {
         e->pub.deadline_ms = earliest_ms;
         lease_changed(out, e, old_ms);

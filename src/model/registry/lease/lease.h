@@ -5,16 +5,14 @@
 #include "model/registry/emit.h"
 #include "model/registry/entry.h"
 
-/* Returns the deadline of a lease that starts now, which is UINT64_MAX for a permanent instance. `is_shortened` means
- * that the instance's session has closed, and caps the lease at the session grace period. Sets e->is_shortened to
- * whether that cap applied. */
-uint64_t lease_end(const struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms);
+/* Returns the deadline of a lease that starts now, which is UINT64_MAX for a permanent instance. */
+uint64_t lease_end(const struct registry *r, const struct entry *e, uint64_t now_ms);
 /* Returns the milliseconds for which a lease outlasts its acknowledged deadline, to allow for delays and clock drift
  * between nodes (rule 4 of docs/design/lease-protocol.md). It is 0 for a standalone server. */
 uint64_t lease_slack(const struct registry *r, const struct entry *e);
-/* Restarts the lease and any RENEW_TIMEOUT, unbinds a closed session, and appends EFFECT_LEASE if the deadline has
- * moved. `is_shortened` caps the lease at the session grace period. Does not write to the store. */
-void lease_renew(struct registry *r, struct entry *e, bool is_shortened, uint64_t now_ms, struct effects *out);
+/* Restarts the lease and any RENEW_TIMEOUT, and appends EFFECT_LEASE if the deadline has moved. Does not write to
+ * the store. */
+void lease_renew(struct registry *r, struct entry *e, uint64_t now_ms, struct effects *out);
 /* Returns how much of a lease or of a TTL check's duration is guaranteed to remain when a pause of this node ends. */
 static inline uint64_t remainder_after_pause_ms(uint64_t duration_ms)
 {

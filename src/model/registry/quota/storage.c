@@ -13,7 +13,7 @@
 #include "model/registry/check.h"
 
 enum {
-    INSTANCE_BYTES = 640,                 /* The entry, the spec, the session binding and the published member. */
+    INSTANCE_BYTES = 640,                 /* The entry, the spec and the published member. */
     HOST_BYTES = 1024,                    /* A host name and a few addresses; see quota_recharge for more. */
     ITEM_BYTES = 48,                      /* Each value of an attribute, in addition to its text. */
     CHECK_BYTES = 256 + CHECK_OUTPUT_MAX, /* Its state, its place in the scheduler, and its output. */

@@ -12,7 +12,6 @@
 #include "model/registry/health/checks.h"
 #include "model/registry/health/protection.h"
 #include "model/registry/lease/lease.h"
-#include "model/registry/lease/session.h"
 #include "model/registry/lease/silence.h"
 #include "model/registry/private.h"
 #include "model/registry/write/install.h"
@@ -108,7 +107,7 @@ static void install_put(struct registry *r, struct op *op, uint64_t now_ms)
     entry_install(r, e, op->spec, op->checks, now_ms);
     op->checks = NULL;
     if (op->cause != OP_SILENCE) {
-        e->pub.deadline_ms = lease_end(r, e, binding_is_closed(op->binding), now_ms);
+        e->pub.deadline_ms = lease_end(r, e, now_ms);
         return;
     }
     e->pub.checks->renew_by_ms = renew_by_ms;
@@ -134,10 +133,6 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     install_put(r, op, now_ms);
     if (old_spec == NULL)
         entry_append(r, e, now_ms);
-    if (op->cause == OP_REGISTER)
-        entry_bind(r, e, &op->binding);
-    else if (binding_is_closed(e->binding))
-        entry_unbind(r, e); /* As in lease_renew, a closed session must not shorten the new lease. */
     e->retry_ms = 0;
     e->is_unsaved = false;
     e->is_static = op->cause == OP_ADD_STATIC; /* All other registrations are in the store. */

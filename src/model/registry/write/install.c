@@ -13,7 +13,6 @@
 #include "model/registry/health/flap.h"
 #include "model/registry/health/protection.h"
 #include "model/registry/lease/overdue.h"
-#include "model/registry/lease/session.h"
 #include "model/registry/override/apply.h"
 #include "model/registry/private.h"
 #include "model/registry/resolved.h"
@@ -234,9 +233,8 @@ void entry_set_owner(struct entry *e, struct owner *owner)
     e->pub.service->check_changes++; /* The callers drop or restore the results. */
 }
 
-void entry_hand_over(struct registry *r, struct entry *e, struct owner *owner)
+void entry_hand_over(struct entry *e, struct owner *owner)
 {
-    entry_unbind(r, e);
     checks_clear(e->pub.checks);
     e->pub.deadline_ms = UINT64_MAX;
     entry_set_owner(e, owner);
@@ -246,7 +244,6 @@ void entry_hand_over(struct registry *r, struct entry *e, struct owner *owner)
 static void uninstall(struct registry *r, struct entry *e)
 {
     entry_set_owner(e, NULL);
-    entry_unbind(r, e);
     checks_clear(e->pub.checks);
     cursors_step_back(r, &e->pub.link);
     list_remove(&e->pub.link);

@@ -11,7 +11,6 @@
 #include "model/registry/health/checks.h"
 #include "model/registry/lease/holder.h"
 #include "model/registry/lease/overdue.h"
-#include "model/registry/lease/session.h"
 #include "model/registry/private.h"
 
 int op_new(enum op_cause cause, struct entry *e, const struct event *request, struct op **out)
@@ -46,11 +45,9 @@ void op_clear(struct registry *r, struct op *op)
     free(op->note);
     free(op->check);
     free(op->holder);
-    binding_free(r, op->binding);
     op->spec = op->base = NULL;
     op->note = op->check = op->holder = NULL;
     op->report.note = op->report.check = NULL;
-    op->binding = NULL;
     op->request = op->hold_ms = 0;
     op->has_crashed = op->ends_hold = op->inherits_holder = false;
     op->requested_drain = 0;

@@ -45,9 +45,9 @@ struct op {
     struct list link;     /* In the `waiting` list of the entry's in-flight operation, while queued. */
     struct list waiting;  /* Later operations on the same entry, queued while this one is in flight. */
     uint32_t n_waiting;
-    struct entry *entry; /* NULL for OP_SYNC. */
     enum op_cause cause;
-    struct actor actor; /* Empty unless a client requested the operation. */
+    struct entry *entry; /* NULL for OP_SYNC. */
+    struct actor actor;  /* Empty unless a client requested the operation. */
     uint64_t request;
     struct verdict verdict;  /* To be written, together with the next two. */
     uint32_t drains;         /* enum drain */
@@ -57,12 +57,11 @@ struct op {
     struct quota_reservation reservation;
     struct instance_spec *spec;     /* Reference to the spec to write (REGISTER, RENEW if lost, new check tags). */
     struct instance_checks *checks; /* Check state for `spec`, preallocated before the write is sent. */
-    struct binding *binding;        /* For REGISTER with SESSION. Ownership passes to the entry on commit. */
+    struct instance_spec *base;     /* For REGISTER: see struct event. Holds a reference. */
+    uint64_t hold_ms;               /* For DEREGISTER: how long to block re-registration of the ID. */
     bool no_takeover;               /* For REGISTER: see struct event. */
     bool is_id_per_client;          /* Likewise. */
     bool inherits_holder;           /* A REGISTER names no HOLDER; see holder_inherit. */
-    struct instance_spec *base;     /* For REGISTER: see struct event. Holds a reference. */
-    uint64_t hold_ms;               /* For DEREGISTER: how long to block re-registration of the ID. */
     bool has_crashed;               /* For DEREGISTER: the removal is a failure. */
     bool ends_hold;                 /* For DEREGISTER: see struct event. */
     uint8_t requested_drain;        /* For DRAIN: the one to start, or 0 for OFF. */

@@ -22,7 +22,6 @@
 #include "model/registry/lease/holder.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"
-#include "model/registry/lease/session.h"
 #include "model/registry/lease/silence.h"
 #include "model/registry/lease/timer.h"
 #include "model/registry/private.h"
@@ -330,7 +329,7 @@ static int reconcile_due_entries(struct registry *r, uint32_t max, uint64_t now_
     return (int)n;
 }
 
-/* Processes at most expiry_slice timers. Protection timeouts and the leases of closed sessions get up to half of this
+/* Processes at most expiry_slice timers. Protection timeouts get up to half of this
  * budget. If memory runs out, the step ends, and it fails only if it has changed nothing. */
 int time_event(struct registry *r, uint64_t now_ms, struct effects *out)
 {
@@ -341,11 +340,7 @@ int time_event(struct registry *r, uint64_t now_ms, struct effects *out)
     if (result < 0)
         return result;
     uint32_t n_done = (uint32_t)result;
-    result = sessions_shorten_leases(r, half - n_done, now_ms, out);
-    if (result >= 0) {
-        n_done += (uint32_t)result;
-        result = reconcile_due_entries(r, r->options.expiry_slice - n_done, now_ms, out);
-    }
+    result = reconcile_due_entries(r, r->options.expiry_slice - n_done, now_ms, out);
     if (result < 0 && n_done == 0)
         return result;
     return 0;

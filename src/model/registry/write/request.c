@@ -13,7 +13,6 @@
 #include "model/registry/entry.h"
 #include "model/registry/lease/holder.h"
 #include "model/registry/lease/lease.h"
-#include "model/registry/lease/session.h"
 #include "model/registry/names.h"
 #include "model/registry/private.h"
 #include "model/registry/write/op.h"
@@ -150,7 +149,7 @@ int renew_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
     if (rc != 0)
         return rc;
     if (e != NULL && can_renew_at_once(r, e) && is_own_renewal(e, ev)) {
-        lease_renew(r, e, false, now_ms, out);
+        lease_renew(r, e, now_ms, out);
         reply_renewed(r, ev->request, e, out);
         return 0;
     }
@@ -266,8 +265,8 @@ static int reject(struct registry *r, const struct event *ev, const struct err *
     return rc;
 }
 
-/* Creates the operation for a REGISTER, with its binding to a session if requested, and starts or queues it. Replies
- * with an error if the quota has no room in the queue. Returns 0 or ERR_NOMEM. */
+/* Creates the operation for a REGISTER, and starts or queues it. Replies with an error if the quota has no room in
+ * the queue. Returns 0 or ERR_NOMEM. */
 static int submit(struct registry *r, struct entry *e, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct op *op;
@@ -285,10 +284,7 @@ static int submit(struct registry *r, struct entry *e, const struct event *ev, u
         op_free(r, op);
         return reject(r, ev, &x, out);
     }
-    if (ev->u.reg.session != 0)
-        rc = binding_new(r, ev->u.reg.session, &op->binding);
-    if (rc == 0)
-        rc = op_submit(r, op, now_ms, out);
+    rc = op_submit(r, op, now_ms, out);
     if (rc != 0)
         op_free(r, op);
     return rc;

@@ -16,7 +16,6 @@
 #include "model/registry/health/results.h"
 #include "model/registry/lease/holder.h"
 #include "model/registry/lease/lease.h"
-#include "model/registry/lease/session.h"
 #include "model/registry/lease/silence.h"
 #include "model/registry/names.h"
 #include "model/registry/private.h"
@@ -40,15 +39,10 @@ static void write_drains(struct registry *r, struct op *op, uint64_t now_ms, str
 
 /* ── REGISTER ── */
 
-/* Completes a REGISTER that repeats the current spec as a renewal: restarts the lease, replies and frees `op`. Unless
- * the instance is static, the request's session, or its lack of one, replaces the earlier session. */
+/* Completes a REGISTER that repeats the current spec as a renewal: restarts the lease, replies and frees `op`. */
 static void renew_same(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
-    struct entry *e = op->entry;
-    bool is_shortened = !e->is_static && binding_is_closed(op->binding);
-    if (!e->is_static)
-        entry_bind(r, e, &op->binding);
-    lease_renew(r, e, is_shortened, now_ms, out);
+    lease_renew(r, op->entry, now_ms, out);
     r->counts.renews++;
     reply_registered(r, op, out);
     op_free(r, op);
@@ -201,7 +195,7 @@ static int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struc
             return reject(r, op, &x, out);
         return put_rewrite(r, op, now_ms, out); /* A delete with an unknown outcome may still be in flight. */
     }
-    lease_renew(r, e, false, now_ms, out);
+    lease_renew(r, e, now_ms, out);
     reply_renewed(r, op->request, e, out);
     op_free(r, op);
     return 0;

@@ -15,7 +15,6 @@
 #include "base/hash.h"
 #include "base/text/ascii.h"
 #include "model/registry/entry.h"
-#include "model/registry/lease/session.h"
 #include "model/registry/private.h"
 #include "model/registry/write/commit.h"
 #include "model/registry/write/op.h"
@@ -109,7 +108,7 @@ void registry_set_changing_static(struct registry *r, bool is_changing)
 
 static const struct store_update committed = {.kind = UPDATE_DONE};
 
-/* Installs a static definition, and unbinds the instance from the session of any client that registered it earlier. */
+/* Installs a static definition, unless the instance already matches it. */
 static int install(struct registry *r, struct entry *e, struct instance_spec *spec, struct op *op, uint64_t now_ms,
                    struct effects *out)
 {
@@ -121,7 +120,6 @@ static int install(struct registry *r, struct entry *e, struct instance_spec *sp
             return rc;
         put_apply(r, op, &committed, now_ms, out);
     }
-    entry_unbind(r, e);
     e->is_static_dirty = e->is_unsaved = false;
     e->retry_ms = 0;
     return 0;

@@ -215,30 +215,6 @@ def test_expensive_requests_do_not_starve_other_clients(server):
 
 
 @pytest.mark.extended
-def test_closing_a_large_session_does_not_stall_the_server(server):
-    """All ten thousand leases are shortened to the grace period."""
-    s = server()
-    n = 10000
-    with connect(s) as c:
-        out = b"".join(encode("REGISTER", "web", "10.0.0.1", 1 + i, "ID", f"i{i}", "TTL", "1h", "SESSION")
-                       for i in range(n))
-        sender = threading.Thread(target=c.send_raw, args=(out,))
-        sender.start()
-        for i in range(n):
-            assert c.read()[0] == f"i{i}"
-        sender.join()
-    with connect(s) as c:
-        worst, is_cut = 0, False
-        while not is_cut:
-            before = cpu_seconds(s.pid)  # CPU time, because the machine may be busy
-            assert c.call("PING") == "PONG"
-            worst = max(worst, cpu_seconds(s.pid) - before)
-            last = (c.call("LIST", "web") or [None])[-1]  # excluded from the measurement
-            is_cut = last is None or dict(zip(last[::2], last[1::2]))["remaining_ms"] <= 5000  # None: expired
-    assert worst < 1
-
-
-@pytest.mark.extended
 def test_list_over_the_reply_limit_is_streamed(server):
     """A slow reader uses bounded memory, does not block other clients, and gets its replies in order."""
     s = server(options={"registry.max_instances": 100000}, env=MEASURED)
@@ -441,7 +417,7 @@ def test_connections_leak_no_descriptors(server):
     for i in range(2000):
         c = connect(s)
         if i % 3 == 0:
-            c.send("REGISTER", "web", "10.0.0.1", 80, "SESSION")
+            c.send("REGISTER", "web", "10.0.0.1", 80)
         elif i % 3 == 1:
             c.send("WATCH")
         c.close()
@@ -449,31 +425,11 @@ def test_connections_leak_no_descriptors(server):
     assert is_responsive(s)
 
 
-# ── sessions ──
-
-def test_session_ends_with_its_connection(server):
-    s = server(options={"registry.session_grace": "1s"})
-    with connect(s) as c:
-        c.call("REGISTER", "web", "10.0.0.1", 80, "ID", "mine", "SESSION")
-        s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "other")
-        assert sorted(s.query_records("all.web.service.local")) == ["10.0.0.1", "10.0.0.2"]
-    wait_until(lambda: s.query_records("all.web.service.local") == ["10.0.0.2"], what="the grace period ends")
-
-
-def test_new_connection_takes_a_session_over(server):
-    s = server(options={"registry.session_grace": "3s"})
-    with connect(s) as c:
-        c.call("REGISTER", "web", "10.0.0.1", 80, "ID", "mine", "SESSION")
-    with connect(s) as c:
-        assert c.call("RENEW", "web", "mine") == LEASE_S
-        stays(lambda: s.query_records("web.service.local") == ["10.0.0.1"], 4)
-
-
 def test_clean_shutdown_with_connected_clients(server):
     s = server()
     clients = [connect(s) for _ in range(50)]
     for c in clients[::2]:
-        c.call("REGISTER", "web", "10.0.0.1", 80, "SESSION")
+        c.call("REGISTER", "web", "10.0.0.1", 80)
         c.call("WATCH")
     clients[1].send_raw(b"*3\r\n$5\r\nREN")
     s.stop()

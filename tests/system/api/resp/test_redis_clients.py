@@ -8,12 +8,15 @@ import re
 import select
 import struct
 import subprocess
+import sys
 import termios
 import time
+from pathlib import Path
 
 import pytest
 import redis
 
+from ports import free_port
 from resp_client import RespClient
 from rollcall_server import LEASE_S
 from source_tree import source_path
@@ -300,3 +303,20 @@ def test_all_commands_are_documented(server):
     assert "RENEW" in commands and len(commands) > 15
     for name in [*commands, *(v.upper() for v in s.redis().command())]:
         assert re.search(rf"^\.(It )?(Ic|Xo).*\b{name}\b|^\.Ic {name}\b", manual, re.M), f"{name} is not in the manual"
+
+
+def test_python_example_of_the_man_page_outlasts_a_restart(server):
+    page = (Path(__file__).parents[4] / "man/rollcall-protocol.7").read_text()
+    example = re.search(r"^import redis, time\n.*?(?=^\.Ed)", page, re.DOTALL | re.MULTILINE)[0]
+    s = server(registry=f"127.0.0.1:{free_port()}")
+    command = [sys.executable, "-u", "-c", example.replace("5380", str(s.registry_port))]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as program:
+        try:
+            wait_until(lambda: s.query_records("web.service.local") == ["10.0.0.5"], what="it registers")
+            assert "argument_removed" not in s.log()
+            s.stop()
+            assert program.stdout.readline().startswith("cannot register:")
+            s.start()
+            wait_until(lambda: s.query_records("web.service.local") == ["10.0.0.5"], what="it registers again")
+        finally:
+            program.kill()

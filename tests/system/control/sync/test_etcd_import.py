@@ -142,11 +142,11 @@ def test_upgrade_keeps_serving_imported_instances(server, etcd):
 def test_upgrade_is_aborted_without_etcd(importer, etcd):
     """While the new process waits for etcd, no lease expires and neither process changes the registry."""
     etcd.ctl("put", "/svc/web/a", "10.0.0.1:80")
-    s = importer(**{"registry.session_grace": "1s", "store.type": "sqlite", "store.path": "{directory}/registry.db",
+    s = importer(**{"store.type": "sqlite", "store.path": "{directory}/registry.db",
                     "dns.listen": f"127.0.0.1:{free_port()}", "registry.listen": f"127.0.0.1:{free_port()}",
                     "http.listen": f"127.0.0.1:{free_port()}"})
     with RespClient((s.registry_host, s.registry_port)) as client:
-        client.call("REGISTER", "web", "10.0.0.2", "80", "SESSION")
+        client.call("REGISTER", "web", "10.0.0.2", "80")
         old = s.process
         s.launch("--replace", "-o", "etcd.endpoints=127.0.0.1:1")
         try:
@@ -160,6 +160,7 @@ def test_upgrade_is_aborted_without_etcd(importer, etcd):
         s.wait_log("event=upgrade_failed")
         log = s.log()
         assert "event=expired" not in log and "id=b" not in log[:log.index("event=upgrade_failed")]
+        assert client.call("PING") == "PONG", "the old process keeps its connections"
         wait_until(lambda: sorted(s.query_records("all.web.service.local", "A")) == ["10.0.0.2", "10.0.0.3"],
                    what="the missed changes are imported")
 

@@ -17,10 +17,10 @@ def register_large(c, port):
     return c.call("REGISTER", "greedy", "10.0.0.1", port, "ID", "a", *LARGE)
 
 
-@saturates("Instances with their metadata, checks and sessions", options=SMALL_STORAGE)
+@saturates("Instances with their metadata and checks", options=SMALL_STORAGE)
 def fill_instances(s):
     with connect(s, "none") as c:
-        _, error = until_refused(lambda i: c.call("REGISTER", "greedy", "10.0.0.1", i + 1, "SESSION", *LARGE), 20)
+        _, error = until_refused(lambda i: c.call("REGISTER", "greedy", "10.0.0.1", i + 1, *LARGE), 20)
         assert "storage quota" in error
         yield
 

@@ -81,7 +81,7 @@ def test_reload_revokes_open_connections(server, tmp_path, rights, error):
     s = server(options={"access.tokens": token_file(tmp_path)})
     with connect(s, "writer") as c, connect(s, "writer") as watcher, connect(s, "reader") as kept, \
             ThreadPoolExecutor() as pool:
-        c.line(REGISTER + " SESSION")
+        c.line(REGISTER)
         assert watcher.line("WATCH") == "OK" and kept.line("SUBSCRIBE payroll")[0] == "subscribe"
         stream = EventStream(s, token=secret("writer"))
         stream.until_live()

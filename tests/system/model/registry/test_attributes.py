@@ -9,7 +9,7 @@ import redis
 
 from waiting import wait_until
 
-# All options except SESSION, which belongs to the connection.
+# All options of REGISTER.
 SAMPLES = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG": ["blue"], "META": ["k", "v"],
            "PORT": ["stats", "9/udp"],
            "CHECK": ["ttl 15s"], "AUTHOR": ["remote:app"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"],
@@ -34,7 +34,7 @@ def listed(s):
 @pytest.mark.invariant
 def test_attributes_survive_restart_backup_and_update(server):
     s, other = server(options={"store.type": "sqlite", "store.path": "{directory}/registry.db"}), server()
-    with pytest.raises(redis.ResponseError, match="; expected " + ", ".join(SAMPLES) + " or SESSION"):
+    with pytest.raises(redis.ResponseError, match="; expected one of " + ", ".join(SAMPLES) + "$"):
         s.call("REGISTER", "web", "10.0.0.5", 80, "NONSENSE")
     usage = str(s.call("HELP", "REGISTER"))
     assert all((f"[{name} " if values else f"[{name}]") in usage for name, values in SAMPLES.items())

@@ -222,13 +222,19 @@ static void pick_returns_a_served_instance(void **state)
     expect_start("DRAIN web a\nPICK web\n", ":7\r\n-UNAVAILABLE ");
 }
 
-static void a_session_ends_with_its_connection(void **state)
+static void the_argument_session_leaves_an_ordinary_lease(void **state)
 {
-    expect_start("REGISTER web 10.0.0.5 80 ID a SESSION\nREGISTER web 10.0.0.6 80 ID b\n", "*3");
+    expect_start("REGISTER web 10.0.0.5 80 session ID a\n", "*3");
+    expect_start("REGISTER web 10.0.0.6 80 ID renews TTL 0 SESSION RENEW_TIMEOUT 10\n", "*3");
+    expect_start("REGISTER web 10.0.0.7 80 ID idle TTL 0 SESSION\n", "*3");
+    expect_start("REGISTER web 10.0.0.8 80 ID session TTL 0 RENEW_TIMEOUT 10\n", "*3");
     protocol_reconnect(&f);
-    protocol_advance(&f, 5200);
+    protocol_advance(&f, 29000);
+    expect("RENEW web a\nRENEW web renews\n", ":30\r\n:30\r\n");
+    protocol_advance(&f, 31000);
     expect_start("RENEW web a\n", "-NOLEASE");
-    expect("RENEW web b\n", ":30\r\n");
+    expect_start("RENEW web renews\n", "-NOLEASE");
+    expect("RENEW web idle\nRENEW web session\n", ":0\r\n:0\r\n");
 }
 
 static void replies_keep_the_order_of_requests(void **state)
@@ -258,7 +264,8 @@ static void errors_describe_expected_input(void **state)
          "-BADARG REGISTER does not take 2 arguments; usage: REGISTER <service> <address> <port>"},
         {"REGISTER web 10.0.0.5 80 WIEGHT 3\n",
          "-BADARG argument 4: unknown REGISTER option \"WIEGHT\"; did you mean WEIGHT?"},
-        {"REGISTER web 10.0.0.5 80 bla\n", "-BADARG argument 4: unknown REGISTER option \"bla\"; expected ID, TTL, "},
+        {"REGISTER web 10.0.0.5 80 bla\n",
+         "-BADARG argument 4: unknown REGISTER option \"bla\"; expected one of ID, TTL, "},
         {"REGISTER web 10.0.0.5 80 TTL\n", "-BADARG argument 4: TTL requires a value: TTL duration"},
         {"REGISTER web 10.0.0.5 80 META k\n", "-BADARG argument 4: META requires a value: META k v"},
         {"REGISTER web 10.0.0.5 80 TTL 5s TTL 6s\n", "-BADARG argument 6: TTL is given twice"},
@@ -618,7 +625,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(drain_and_report_change_state, setup, teardown),
         cmocka_unit_test_setup_teardown(hold_blocks_reregistration, setup, teardown),
         cmocka_unit_test_setup_teardown(pick_returns_a_served_instance, setup, teardown),
-        cmocka_unit_test_setup_teardown(a_session_ends_with_its_connection, setup, teardown),
+        cmocka_unit_test_setup_teardown(the_argument_session_leaves_an_ordinary_lease, setup, teardown),
         cmocka_unit_test_setup_teardown(replies_keep_the_order_of_requests, setup, teardown),
         cmocka_unit_test_setup_teardown(errors_describe_expected_input, setup, teardown),
         cmocka_unit_test_setup_teardown(redis_client_commands_are_supported, setup, teardown),

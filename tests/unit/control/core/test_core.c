@@ -147,8 +147,7 @@ static void feed(struct plane_fixture *p, struct event ev)
     core_event(p->core, &ev, &t);
 }
 
-/* Registers three instances: a, b (bound to a session) and c (with a check). Renews and drains a, closes b's session,
- * then deregisters and re-registers a. */
+/* Registers three instances: a, b and c (with a check). Renews and drains a, then deregisters and re-registers a. */
 static void scenario(struct plane_fixture *p, void (*inject_failure)(unsigned), unsigned n)
 {
     struct instance_spec *a = make_spec("a", "10.0.0.1", 5000, NULL), *b = make_spec("b", "10.0.0.2", 2000, NULL),
@@ -156,13 +155,12 @@ static void scenario(struct plane_fixture *p, void (*inject_failure)(unsigned), 
     inject_failure(n);
     feed(p, (struct event){.type = EVENT_REGISTER, .request = 1, .service = "web", .u.reg = {.spec = a}});
     run_iterations(p, 1);
-    feed(p, (struct event){.type = EVENT_REGISTER, .request = 2, .service = "web", .u.reg = {.spec = b, .session = 7}});
+    feed(p, (struct event){.type = EVENT_REGISTER, .request = 2, .service = "web", .u.reg = {.spec = b}});
     feed(p, (struct event){.type = EVENT_REGISTER, .request = 3, .service = "web", .u.reg = {.spec = c}});
     feed(p, (struct event){.type = EVENT_RENEW, .request = 4, .service = "web", .id = "a"});
     run_iterations(p, 2);
     feed(p, (struct event){.type = EVENT_DRAIN, .request = 5, .service = "web", .id = "a"});
     feed(p, (struct event){.type = EVENT_DRAIN, .request = 6, .service = "web", .id = "a", .u.drain.off = true});
-    feed(p, (struct event){.type = EVENT_SESSION_CLOSED, .u.closed.session = 7});
     run_iterations(p, 2);
     feed(p, (struct event){.type = EVENT_DEREGISTER, .request = 7, .service = "web", .id = "a"});
     feed(p, (struct event){.type = EVENT_REGISTER, .request = 8, .service = "web", .u.reg = {.spec = a}});
@@ -245,13 +243,10 @@ static void core_recovers_from_sustained_allocation_failure(void **state)
 
 static struct plane_fixture plane;
 
-static void submit_registration(uint64_t request, const char *id, const char *address, uint64_t session)
+static void submit_registration(uint64_t request, const char *id, const char *address)
 {
     struct instance_spec *spec = make_spec(id, address, 30000, NULL);
-    feed(&plane, (struct event){.type = EVENT_REGISTER,
-                                .request = request,
-                                .service = "web",
-                                .u.reg = {.spec = spec, .session = session}});
+    feed(&plane, (struct event){.type = EVENT_REGISTER, .request = request, .service = "web", .u.reg = {.spec = spec}});
     spec_unref(spec);
 }
 
@@ -260,11 +255,11 @@ static void submit_renewal(uint64_t request)
     feed(&plane, (struct event){.type = EVENT_RENEW, .request = request, .service = "web", .id = "a"});
 }
 
-/* Starts with the instance web/a, which belongs to session 7. */
+/* Starts with the instance web/a. */
 static int setup(void **state)
 {
     plane_init(&plane);
-    submit_registration(1, "a", "10.0.0.1", 7);
+    submit_registration(1, "a", "10.0.0.1");
     run_iterations(&plane, 1);
     return 0;
 }
@@ -307,7 +302,7 @@ static void writes_per_iteration_are_limited_and_all_complete(void **state)
         char id[16];
         assert_true(++n_writes < 2000);
         snprintf(id, sizeof(id), "i%u", n_writes);
-        submit_registration(tag | n_writes, id, "10.0.0.2", 0);
+        submit_registration(tag | n_writes, id, "10.0.0.2");
     }
     assert_false(core_is_idle(plane.core));
     run_iterations(&plane, 1);
@@ -334,7 +329,7 @@ static int reject(struct store *s, const struct store_op *op)
 static void rejected_write_fails_only_its_own_request(void **state)
 {
     plane.vtable.submit = reject;
-    submit_registration(2, "b", "10.0.0.2", 0);
+    submit_registration(2, "b", "10.0.0.2");
     submit_renewal(3);
     run_iterations(&plane, 1);
     assert_int_equal(plane.code[2], ERR_UNAVAILABLE);
@@ -375,19 +370,6 @@ static void queue_replies(unsigned n)
         feed(&plane, (struct event){.type = EVENT_RENEW, .request = tag | i, .service = "web", .id = "unknown"});
 }
 
-static void closed_session_survives_a_lack_of_memory(void **state)
-{
-    for (unsigned n = 0; n < PENDING_MAX; n++) {
-        start_over();
-        queue_replies(n);
-        heap_fail_at(0);
-        feed(&plane, (struct event){.type = EVENT_SESSION_CLOSED, .u.closed.session = 7});
-        heap_reset();
-        run_iterations(&plane, 10000 / ITERATION_MS);
-        assert_int_equal(count_addresses(&plane), 0);
-    }
-}
-
 /* A request would otherwise be decided on stale state. */
 static void request_waits_for_the_updates_of_a_shared_store_or_fails(void **state)
 {
@@ -395,7 +377,7 @@ static void request_waits_for_the_updates_of_a_shared_store_or_fails(void **stat
         start_over();
         plane.vtable.is_shared = true;
         struct loop_time t = plane_time(&plane);
-        submit_registration(2, "b", "10.0.0.2", 0);
+        submit_registration(2, "b", "10.0.0.2");
         queue_replies(n);
         heap_fail_at(0);
         core_begin(plane.core, &t);
@@ -456,7 +438,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(rejected_write_fails_only_its_own_request, setup, teardown),
         cmocka_unit_test_setup_teardown(stalled_iteration_fails_its_replies, setup, teardown),
         cmocka_unit_test_setup_teardown(leases_expire_although_the_store_has_a_backlog, setup, teardown),
-        cmocka_unit_test_setup_teardown(closed_session_survives_a_lack_of_memory, setup, teardown),
         cmocka_unit_test_setup_teardown(request_waits_for_the_updates_of_a_shared_store_or_fails, setup, teardown),
         cmocka_unit_test_setup_teardown(restored_instance_is_served_but_no_news_for_watchers, setup, teardown),
         cmocka_unit_test_setup_teardown(quiet_change_is_served_and_a_gap_wakes_the_watchers, setup, teardown),

@@ -35,7 +35,6 @@ static void start(uint32_t max_probes)
         .lease_default_ms = 30000,
         .lease_min_ms = 1000,
         .lease_max_ms = 86400000,
-        .session_grace_ms = 5000,
         .allow_permanent = true,
         .max_services = 100,
         .max_instances = 20000,

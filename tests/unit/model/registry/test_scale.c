@@ -12,7 +12,6 @@
 
 #define SLICE       100
 #define LEASE_MS    60000
-#define GRACE_MS    5000
 #define BYTES       303 /* Limit per instance: 288 bytes measured with a million instances, plus 5%. */
 #define CHECK       "http://:8080/healthz interval=10s"
 #define CHECK_BYTES 624 /* Limit per instance with CHECK: 620 bytes measured by this test. */
@@ -29,7 +28,6 @@ static int setup(void **state)
     static const struct registry_options options = {.lease_default_ms = LEASE_MS,
                                                     .lease_min_ms = 1000,
                                                     .lease_max_ms = 86400000,
-                                                    .session_grace_ms = GRACE_MS,
                                                     .max_services = 100000,
                                                     .max_instances = 100000,
                                                     .expiry_slice = SLICE};
@@ -98,13 +96,13 @@ static void name_id(unsigned n, char out[32])
     snprintf(out, 32, "10-20-%u-%u-8080", 100 + n / 156, 100 + n % 156); /* The ID is 18 bytes long. */
 }
 
-static void request_add_with(unsigned n, uint64_t session, const char *check, uint64_t now_ms)
+static void request_add_with(unsigned n, const char *check, uint64_t now_ms)
 {
     static const struct spec_limits limits = {.tags = 1, .checks = 1};
     char service[32], address[32];
     struct spec_input in = {
         .address = address, .port = "8080", .lease_ms = LEASE_MS, .checks = &check, .n_checks = check != NULL};
-    struct event ev = {.type = EVENT_REGISTER, .request = 1, .service = service, .u.reg.session = session};
+    struct event ev = {.type = EVENT_REGISTER, .request = 1, .service = service};
     name_service(n, service);
     snprintf(address, sizeof(address), "10.20.%u.%u", 100 + n / 156, 100 + n % 156);
     assert_int_equal(spec_new(&in, &limits, &ev.u.reg.spec, NULL), 0);
@@ -112,14 +110,14 @@ static void request_add_with(unsigned n, uint64_t session, const char *check, ui
     spec_unref(ev.u.reg.spec);
 }
 
-static void request_add(unsigned n, uint64_t session, uint64_t now_ms)
+static void request_add(unsigned n, uint64_t now_ms)
 {
-    request_add_with(n, session, NULL, now_ms);
+    request_add_with(n, NULL, now_ms);
 }
 
-static void add(unsigned n, uint64_t session, uint64_t now_ms)
+static void add(unsigned n, uint64_t now_ms)
 {
-    request_add(n, session, now_ms);
+    request_add(n, now_ms);
     commit(now_ms);
 }
 
@@ -148,7 +146,7 @@ static long bytes_per_instance(const char *check)
     enum { N = 20000 };
     long before = heap_bytes();
     for (unsigned n = 0; n < N; n++) {
-        request_add_with(n, 0, check, 0);
+        request_add_with(n, check, 0);
         commit(0);
     }
     assert_non_null(find(N - 1));
@@ -173,7 +171,7 @@ static void mass_expiry_is_batched(void **state)
     enum { N = 2000 };
     const struct event tick = {.type = EVENT_TIME};
     for (unsigned n = 0; n < N; n++)
-        add(n, 0, 0);
+        add(n, 0);
     size_t steps = 0, removed = 0;
     while (registry_next_ms(f.registry) <= LEASE_MS) {
         step(&tick, LEASE_MS);
@@ -192,7 +190,7 @@ static void timer_rescheduling_is_batched(void **state)
     enum { N = 2000 };
     const struct event tick = {.type = EVENT_TIME};
     for (unsigned n = 0; n < N; n++)
-        add(n, 0, 0);
+        add(n, 0);
     for (unsigned n = 0; n < N; n++)
         request(EVENT_RENEW, n, 30000);
     effects_clear(&f.effects);
@@ -204,95 +202,14 @@ static void timer_rescheduling_is_batched(void **state)
     assert_in_range(steps, N / SLICE, N / SLICE + 20);
 }
 
-static void session_close_is_batched(void **state)
+/* Despite allocation failures, each lease expires exactly once. */
+static void mass_expiry_survives_oom(void **state)
 {
-    enum { N = 1000 };
+    enum { N = 400 };
     const struct event tick = {.type = EVENT_TIME};
-    struct event close = {.type = EVENT_SESSION_CLOSED, .u.closed.session = 7};
     for (unsigned n = 0; n < N; n++)
-        add(n, 7, 0);
-    step(&close, 1000);
-    assert_int_equal(f.effects.n, SLICE);
-    assert_int_equal(find(0)->deadline_ms, 1000 + GRACE_MS);
-    assert_int_equal(registry_next_ms(f.registry), 0);
-    effects_clear(&f.effects);
-
-    /* These requests arrive before the close has reached their instances. They must still take effect after the
-     * close. */
-    request(EVENT_RENEW, N - 1, 2000);
-    request_add(N - 2, 0, 2000);
-    request_add(N - 3, 8, 2000);
-    request(EVENT_DEREGISTER, N - 4, 2000);
-    assert_int_equal(commit(2000), 1);
-    add(N, 7, 2000); /* A new connection may reuse the session number. */
-
-    size_t shortened = SLICE;
-    while (registry_next_ms(f.registry) <= 2000) {
-        step(&tick, 2000);
-        assert_true(count(EFFECT_LEASE) <= (SLICE + 1) / 2);
-        shortened += count(EFFECT_LEASE);
-        assert_int_equal(commit(2000), 0);
-    }
-    assert_int_equal(shortened, N - 4);
-    for (unsigned n = 0; n < N - 4; n++)
-        /* The grace period starts at the close, not when the instance's batch is processed. */
-        assert_int_equal(find(n)->deadline_ms, 1000 + GRACE_MS);
-    for (unsigned n = N - 3; n <= N; n++)
-        assert_int_equal(find(n)->deadline_ms, 2000 + LEASE_MS);
-    assert_null(find(N - 4));
-    close.u.closed.session = 8;
-    step(&close, 3000);
-    assert_int_equal(find(N - 3)->deadline_ms, 3000 + GRACE_MS);
-    close.u.closed.session = 7;
-    step(&close, 3000);
-    assert_int_equal(find(N)->deadline_ms, 3000 + GRACE_MS);
-}
-
-/* A lost instance that renews after its session has closed gets a full lease, even if the close has not reached it
- * yet. */
-static void lost_instance_renews_during_session_close(void **state)
-{
-    enum { N = 1000, LAST = N - 1 };
-    const struct event tick = {.type = EVENT_TIME};
-    const struct event close = {.type = EVENT_SESSION_CLOSED, .u.closed.session = 7};
-    const uint64_t now_ms = LEASE_MS + 500;
-    for (unsigned n = 0; n < N; n++)
-        add(n, 7, 0);
-    for (unsigned n = 0; n < LAST; n++)
-        request(EVENT_RENEW, n, 30000);
-    effects_clear(&f.effects);
-    while (registry_next_ms(f.registry) <= LEASE_MS)
-        step(&tick, LEASE_MS);
-    collect_tickets();
-    assert_int_equal(f.n_tickets, 1);
-    complete_op(UPDATE_FAILED, f.tickets[--f.n_tickets], LEASE_MS);
-    assert_int_equal(find(LAST)->state, STATE_LOST);
-    effects_clear(&f.effects);
-
-    step(&close, now_ms);
-    request(EVENT_RENEW, LAST, now_ms);
-    commit(now_ms);
-    while (registry_next_ms(f.registry) <= now_ms)
-        step(&tick, now_ms);
-    assert_int_equal(find(LAST - 1)->deadline_ms, now_ms + GRACE_MS);
-    assert_int_equal(find(LAST)->deadline_ms, now_ms + LEASE_MS);
-}
-
-/* Lease expiry gets half of each batch while a closed session's leases are being shortened. Despite allocation
- * failures, each lease is shortened exactly once. */
-static void session_close_shares_batch_and_survives_oom(void **state)
-{
-    enum { N = 500, OTHERS = 400 };
-    const struct event tick = {.type = EVENT_TIME};
-    const struct event close = {.type = EVENT_SESSION_CLOSED, .u.closed.session = 7};
-    for (unsigned n = 0; n < OTHERS; n++)
-        add(n, 0, 0);
-    for (unsigned n = OTHERS; n < OTHERS + N; n++)
-        add(n, 7, 40000);
-    size_t shortened = 0, removed = 0;
-    step(&close, LEASE_MS);
-    shortened += count(EFFECT_LEASE);
-    effects_clear(&f.effects);
+        add(n, 0);
+    size_t removed = 0;
     while (registry_next_ms(f.registry) <= LEASE_MS) {
         effects_fini(&f.effects); /* Free the effect list, so that the step has to allocate. */
         heap_fail_from(0);
@@ -301,38 +218,9 @@ static void session_close_shares_batch_and_survives_oom(void **state)
         assert_int_equal(rc, ERR_NOMEM);
         assert_int_equal(f.effects.n, 0);
         step(&tick, LEASE_MS);
-        assert_true(count(EFFECT_LEASE) + count(EFFECT_PERSIST) <= SLICE);
-        if (shortened < N)
-            assert_true(count(EFFECT_LEASE) > 0);
-        shortened += count(EFFECT_LEASE);
         removed += commit(LEASE_MS);
     }
-    assert_int_equal(shortened, N);
-    assert_int_equal(removed, OTHERS);
-}
-
-/* A session closes while one of its registrations is pending, and renewals detach all its other instances. The pending
- * instance must still get the shortened lease. */
-static void closed_session_applies_to_pending_registration(void **state)
-{
-    enum { N = 2 * SLICE };
-    const struct event tick = {.type = EVENT_TIME};
-    const struct event close = {.type = EVENT_SESSION_CLOSED, .u.closed.session = 7};
-    for (unsigned n = 0; n < N; n++)
-        add(n, 7, 0);
-    request_add(N, 7, 0);
-    collect_tickets();
-    step(&close, 0);
-    effects_clear(&f.effects);
-    for (unsigned n = 0; n < N; n++)
-        request(EVENT_RENEW, n, 0);
-    effects_clear(&f.effects);
-    assert_true(registry_next_ms(f.registry) > 0); /* No lease remains to be shortened. */
-    step(&tick, 0);
-    assert_int_equal(f.effects.n, 0);
-    commit(10);
-    assert_int_equal(find(N)->deadline_ms, 10 + GRACE_MS);
-    assert_int_equal(find(N - 1)->deadline_ms, LEASE_MS);
+    assert_int_equal(removed, N);
 }
 
 /* ── prefetching ── */
@@ -355,7 +243,7 @@ static void prefetch_does_not_change_results(void **state)
     };
     enum { N = sizeof(rows) / sizeof(rows[0]) };
     struct event events[2 * N] = {0};
-    add(0, 0, 0);
+    add(0, 0);
     for (size_t i = 0; i < 2 * N; i++)
         events[i] =
             (struct event){.type = EVENT_RENEW, .request = i + 1, .service = rows[i % N].service, .id = rows[i % N].id};
@@ -377,7 +265,7 @@ static void prefetch_does_not_change_results(void **state)
 static void each_error_keeps_its_message(void **state)
 {
     enum { N = 300 };
-    request_add(0, 0, 0);
+    request_add(0, 0);
     collect_tickets();
     for (unsigned i = 0; i < N; i++)
         request(i % 2 == 0 ? EVENT_RENEW : EVENT_DRAIN, 0, 0);
@@ -397,10 +285,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(check_memory_is_bounded, setup, teardown),
         cmocka_unit_test_setup_teardown(mass_expiry_is_batched, setup, teardown),
         cmocka_unit_test_setup_teardown(timer_rescheduling_is_batched, setup, teardown),
-        cmocka_unit_test_setup_teardown(session_close_is_batched, setup, teardown),
-        cmocka_unit_test_setup_teardown(lost_instance_renews_during_session_close, setup, teardown),
-        cmocka_unit_test_setup_teardown(session_close_shares_batch_and_survives_oom, setup, teardown),
-        cmocka_unit_test_setup_teardown(closed_session_applies_to_pending_registration, setup, teardown),
+        cmocka_unit_test_setup_teardown(mass_expiry_survives_oom, setup, teardown),
         cmocka_unit_test_setup_teardown(prefetch_does_not_change_results, setup, teardown),
         cmocka_unit_test_setup_teardown(each_error_keeps_its_message, setup, teardown),
     };

@@ -91,7 +91,6 @@ static void registry_options_match_the_specification(void **state)
         {"lease_min", "1s", NULL, "1s", "30s", "0", "31s", "2s", RELOADS},
         {"lease_max", "24h", NULL, "30s", "1d", "29s", "25h", "1h", RELOADS},
         {"allow_permanent", "yes", NULL, "true", "false", "", "2", "no", RELOADS},
-        {"session_grace", "5s", NULL, "0", "1h", "-5s", "61m", "1s", RELOADS},
         {"history", "10000", NULL, "16", "1000000", "15", "1000001", "100", FIXED},
         {"clients", "10000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
         {"max_services", "100000", NULL, "1", "10000000", "0", "10000001", "5", RELOADS},
