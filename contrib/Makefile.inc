@@ -17,6 +17,7 @@ EXTRA_DIST += \
 	contrib/test \
 	contrib/try \
 	contrib/try-cluster \
+	contrib/upgrade_check.sh \
 	tests/runner/summarize \
 	tests/runner/retry_once \
 	tests/install
@@ -31,7 +32,6 @@ setup_parts = \
 	$(srcdir)/src/cli/setup/services.sh \
 	$(srcdir)/src/cli/setup/local_resolver.sh \
 	$(srcdir)/src/cli/setup/resolver.sh \
-	$(srcdir)/src/cli/setup/resolver_old.sh \
 	$(srcdir)/src/cli/setup/standalone.sh \
 	$(srcdir)/src/cli/setup/init.sh \
 	$(srcdir)/src/cli/setup/hosts.sh \
@@ -43,6 +43,14 @@ fill_paths = sed -e 's|@bindir[@]|$(bindir)|g' -e 's|@sbindir[@]|$(sbindir)|g' -
 	-e 's|@pkglibexecdir[@]|$(pkglibexecdir)|g'
 $(bin_SCRIPTS): $(setup_parts) Makefile
 	$(AM_V_GEN)$(fill_paths) $(setup_parts) > $@.new && chmod +x $@.new && mv $@.new $@
+
+# Automake has no hook that precedes the installation, and would omit its own rule for a target that is named here.
+checked_targets = install install-exec
+.PHONY: before-install
+$(checked_targets): before-install
+before-install:
+	@test -n "$(DESTDIR)" || \
+		{ . $(srcdir)/contrib/upgrade_check.sh && check_upgrade "$(bindir)/rollcall" "$(sysconfdir)/rollcall"; }
 
 # These targets need root and a Debian mirror. The scripts list their variables.
 .PHONY: check-packages check-cluster check-resolver check-container check-arm64 check-oldest

@@ -191,25 +191,36 @@ part_single() {
 install_old() { succeeds on d sh -ec 'dpkg --purge rollcall-client rollcall-server-core; dpkg -i /srv/old/*.deb'; }
 
 part_upgrade() {
-    release=$(on a sh -c 'dpkg-deb --field /srv/old/rollcall-client_*.deb Version' | cut -d . -f 1,2 | tr . _)
     refresh a b c # Until its timer runs, a server reports only the servers that joined before it.
-    owners='static resolvconf network-manager systemd-resolved'
-    [ "$release" = 1_0 ] || owners="$owners dhclient" # dhclient overwrote the set-up of 1.0.
-    for owner in $owners; do
-        "upgrade_from_$release" $owner
+    for owner in static dhclient resolvconf network-manager systemd-resolved; do
+        test_upgrade $owner
     done
 }
 
-# No lookup may fail while the packages are upgraded, or while the resolver is set up again as the guide says.
-upgrade_from_1_1() { # OWNER
-    heading "upgrade a host of release 1.1 with $1"
+# The new packages may have the same version as the old ones.
+upgrade_d() { on d sh -c "$apt install --reinstall /srv/rollcall-client_*.deb /srv/rollcall-server-core_*.deb"; }
+
+# Release 1.1 did not write the file name-servers.
+test_refused_upgrade() {
+    succeeds on d sh -ec 'rm /etc/rollcall/resolver/name-servers; sha256sum /usr/*bin/rollcall* >/srv/sums'
+    fails upgrade_d
+    printed 'run: rollcall resolver enable'
+    succeeds on d sha256sum --check /srv/sums
+    fails prints . on d dpkg --audit
+    succeeds on d rollcall resolver enable
+}
+
+# No lookup may fail while the packages are upgraded, or while the resolver is set up again.
+test_upgrade() { # OWNER
+    heading "upgrade a host of the previous release with $1"
     boot_with "$1"
     install_old
     succeeds on d dpkg --purge rollcall-server
     join_d
     on d cat /etc/resolv.conf >"$work/resolv.conf"
     look_up_on_d
-    succeeds on d sh -c "$apt install /srv/rollcall-client_*.deb /srv/rollcall-server-core_*.deb"
+    test_refused_upgrade
+    succeeds upgrade_d
     succeeds on d sh -c '[ /proc/$(systemctl show -P MainPID rollcall-resolver)/exe -ef /usr/sbin/rollcalld ]'
     without_a_reload_on_d refresh d
     on d cat /etc/resolv.conf | succeeds cmp - "$work/resolv.conf"
@@ -247,28 +258,4 @@ look_up_on_d() {
     succeeds on d systemd-run --collect --unit queries sh -c 'while sleep 0.05; do
         for name in web.service.local www.example.com; do
             getent ahostsv4 $name >/dev/null || echo "$(date +%T) $name" >>/srv/failures; done; done'
-}
-
-upgrade_from_1_0() { # OWNER
-    heading "upgrade a host of release 1.0 with $1"
-    boot_with "$1"
-    install_old
-    succeeds on d rollcall register own 10.0.0.4 80 --ttl 1h
-    join_d
-    on d cat /etc/resolv.conf >"$work/resolv.conf"
-    succeeds on d sh -c "$apt install /srv/rollcall-*.deb"
-    succeeds prints 10.0.0.4 on d dig @127.0.0.1 +short own.service.local
-    succeeds on d sh -c '[ /proc/$(systemctl show -P MainPID rollcalld)/exe -ef /usr/sbin/rollcalld ]'
-    succeeds on d sh -c 'sed -i s/10.0.0.3/10.0.0.9/ $(grep -rls "^# Written by rollcall cl" /etc/resolv.conf \
-        /etc/NetworkManager /etc/systemd/resolved.conf.d /etc/rollcall/cluster)'
-    refresh d
-    fails prints . on d grep -rl 10.0.0.9 /etc
-    on d cat /etc/resolv.conf | succeeds cmp - "$work/resolv.conf"
-    succeeds on d rollcall resolver enable
-    succeeds on d sh -c "$apt purge rollcall-server"
-    resolves_all $gateway
-    succeeds on d systemctl is-active rollcall-resolver
-    succeeds on d rollcall cluster leave
-    has_own_resolver $gateway
-    discard_d
 }

@@ -29,7 +29,7 @@
 #define DOCTOR_FILE_MAX   65536
 
 #define LOCAL_RESOLVER "127.0.0.80"
-/* Exists wherever the local resolver runs, even if only containers use it or release 1.1 has set it up. */
+/* Exists wherever the local resolver runs, even if only containers use it. */
 #define RESOLVER_CONFIG ROLLCALL_CONFIG_DIR "/resolver/rollcalld.conf"
 /* Exists after `rollcall resolver enable` has pointed the host's own lookups to it. */
 #define RESOLVER_ADDRESSES ROLLCALL_CONFIG_DIR "/resolver/name-servers"

@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
-#include <unistd.h>
 
 #include "base/array.h"
 #include "base/text/ascii.h"
@@ -14,10 +13,6 @@
 
 #define RESOLVED_SOCKET "/run/systemd/resolve/io.systemd.Resolve"
 #define NSCD_SOCKET     "/run/nscd/socket"
-
-/* Earlier releases have left these files instead of RESOLVER_ADDRESSES. */
-#define RESOLVER_OF_1_1 ROLLCALL_CONFIG_DIR "/resolver/owner"
-#define RESOLVER_OF_1_0 ROLLCALL_CONFIG_DIR "/cluster/resolver"
 
 static void advise_resolver_command(struct doctor *d)
 {
@@ -171,18 +166,13 @@ static void check_options(struct doctor *d)
 static void check_local_resolver(struct doctor *d)
 {
     char text[DOCTOR_FILE_MAX];
-    if (doctor_read(d, RESOLVER_ADDRESSES, text)) {
-        text[strcspn(text, " \n")] = '\0';
-        if (doctor_is_rollcalld(d, text))
-            return;
-        buf_puts(&d->advice, "See `journalctl -u rollcall-resolver`, and run `sudo rollcall resolver enable` again.\n");
-        doctor_report(d, DOCTOR_WARNING, "the local resolver does not respond on %s, so lookups are slow or fail",
-                      text);
-    } else if (doctor_can_access(d, RESOLVER_OF_1_1, F_OK) || doctor_can_access(d, RESOLVER_OF_1_0, F_OK)) {
-        buf_puts(&d->advice, "Run `sudo rollcall resolver enable` again, and restart any containers.\n");
-        doctor_report(d, DOCTOR_WARNING,
-                      "an earlier release has set up this host's resolver, with which musl and c-ares can fail");
-    }
+    if (!doctor_read(d, RESOLVER_ADDRESSES, text))
+        return;
+    text[strcspn(text, " \n")] = '\0';
+    if (doctor_is_rollcalld(d, text))
+        return;
+    buf_puts(&d->advice, "See `journalctl -u rollcall-resolver`, and run `sudo rollcall resolver enable` again.\n");
+    doctor_report(d, DOCTOR_WARNING, "the local resolver does not respond on %s, so lookups are slow or fail", text);
 }
 
 void doctor_resolv(struct doctor *d)

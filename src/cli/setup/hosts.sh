@@ -570,6 +570,7 @@ command_remove() {
         say "$key is not part of the cluster, or has been removed already."
         [ -n "$is_dry_run" ] || handle_remains "$key"
     elif [ "$known_name" = "$name" ]; then
+        refuse_old_resolver
         leave_cluster
     else
         [ "$known_role" != host ] || confirm_shared_removal "$known_name"
@@ -633,7 +634,7 @@ remove_node() {
 
 # The agent stops first, so that it can still deregister its instances.
 stop_services() {
-    ! is_resolver_enabled || step "restore the resolver" disable_resolver
+    ! is_resolver_enabled || step "restore the resolver" undo_resolver
     step "stop the agent and the timer, and remove $client_config" remove_clients
     ! runs_node || step "run rollcalld as a standalone server again" remove_node
 }

@@ -82,16 +82,12 @@ print_relay_routes() {
     printf 'domain %s\n' "${resolver_domains[@],,}"
 }
 
-write_resolver_config() { # ADDRESS...
-    print_resolver_config "$@" >"$tmp/resolver.conf"
-    quietly rollcalld -t -c "$tmp/resolver.conf" -o server.user=root
-    put "$resolver_config" 644 <"$tmp/resolver.conf"
-}
-
 configure_local_resolver() {
     local addresses=("${container_addresses[@]}")
     [ ! -e "$loopback_flag" ] || addresses=("$loopback_address" "${addresses[@]}")
-    write_resolver_config "${addresses[@]}"
+    print_resolver_config "${addresses[@]}" >"$tmp/resolver.conf"
+    quietly rollcalld -t -c "$tmp/resolver.conf" -o server.user=root
+    put "$resolver_config" 644 <"$tmp/resolver.conf"
     print_relay_routes | put "$relay_routes" 644
 }
 

@@ -6,7 +6,7 @@
 resolv_conf=/etc/resolv.conf
 resolver_owner=$resolver_dir/owner # exists from the first change until the last is undone
 resolver_verified=$resolver_dir/verified
-resolver_name_servers=$resolver_dir/name-servers # Release 1.1 did not write it.
+resolver_name_servers=$resolver_dir/name-servers
 resolved_needs_reload=$resolver_dir/needs-reload # It outlasts an interrupted run.
 
 resolv_conf_head=/etc/resolv.conf.head # of dhcpcd and openresolv
@@ -16,7 +16,7 @@ openresolv_hook=/lib/resolvconf/libc.d/00rollcall
 dhclient_hook=/etc/dhcp/dhclient-enter-hooks.d/00rollcall # The operator's hooks come later, and override it.
 dhcpcd_hook=/etc/dhcpcd.enter-hook
 networkmanager_drop_in=/etc/NetworkManager/conf.d/zz-rollcall.conf
-resolved_drop_in=/etc/systemd/resolved.conf.d/zz-rollcall_resolver.conf # It follows the file of release 1.0.
+resolved_drop_in=/etc/systemd/resolved.conf.d/zz-rollcall_resolver.conf
 
 block_title='# rollcall resolver has added the local resolver, which forwards to the marked name servers.'
 own_mark='#rollcall: '
@@ -101,8 +101,8 @@ print_resolvconf_hook() {
 # Prints the file, if it exists, as it would be without rollcall.
 without_block() { # FILE
     [ -e "$1" ] || return 0
-    without_old_block <"$1" | sed -e "/^$block_title\$/,+1{/^search \.\$/d}" -e "/^$block_title\$/d" \
-        -e "/$local_line/d" -e "s/^$own_mark//" -e "/$resolver_generated\$/d"
+    sed -e "/^$block_title\$/,+1{/^search \.\$/d}" -e "/^$block_title\$/d" \
+        -e "/$local_line/d" -e "s/^$own_mark//" -e "/$resolver_generated\$/d" "$1"
 }
 
 with_block() { # FILE
@@ -186,10 +186,9 @@ reload_resolved() {
     systemctl try-reload-or-restart systemd-resolved
 }
 
-# Reloads systemd-resolved only if the command's output differs from the drop-in. when_changed would also reload where
-# it finds no stamp, as on a host that release 1.1 has set up.
-update_resolved_drop_in() { # COMMAND...
-    "$@" >"$tmp/drop-in"
+# Reloads systemd-resolved only if the drop-in changes. when_changed would also reload where it finds no stamp.
+update_resolved_drop_in() {
+    print_resolved_drop_in >"$tmp/drop-in"
     cmp -s "$tmp/drop-in" $resolved_drop_in || touch "$resolved_needs_reload"
     put $resolved_drop_in 644 <"$tmp/drop-in"
     [ -e "$resolved_needs_reload" ] || return 0
@@ -204,7 +203,7 @@ with_dhcpcd_hook() {
 
 configure_owner() { # OWNER
     if [ "$1" = resolved ]; then
-        update_resolved_drop_in print_resolved_drop_in
+        update_resolved_drop_in
         hide_networkd_servers
         return
     fi
@@ -225,7 +224,6 @@ configure_owner() { # OWNER
         ;;
     file)
         [ ! -d ${dhclient_hook%/*} ] || print_dhclient_hook | put $dhclient_hook 644
-        rm -f "$old_dhclient_hook"
         ! is_installed dhcpcd || rewrite $dhcpcd_hook with_dhcpcd_hook
         [ -L $resolv_conf ] || add_block $resolv_conf
         ;;
@@ -243,7 +241,7 @@ reload_owner() { # OWNER
 restore_owner() { # OWNER
     local file
     restore_networkd_servers
-    rm -f $dhclient_hook "$old_dhclient_hook" $resolvconf_hook $openresolv_hook
+    rm -f $dhclient_hook $resolvconf_hook $openresolv_hook
     rm -f $networkmanager_drop_in $resolved_drop_in
     for file in $resolv_conf_head $dhcpcd_hook; do
         remove_block "$file"
@@ -315,9 +313,18 @@ is_kubernetes_node() {
     return 1
 }
 
+# This script cannot undo such a set-up, and would lose the record of it. See also contrib/upgrade_check.sh.
+refuse_old_resolver() {
+    if [ -e "$state/resolver" ] || { [ -e "$resolver_verified" ] && [ ! -e "$resolver_name_servers" ]; }; then
+        fail "this host's resolver was set up by release 1.0 or 1.1. To convert it, use the programs of release 1.2" \
+            "to run: rollcall resolver enable"
+    fi
+}
+
 # Finds what would make enable_resolver fail, before the command changes anything.
 check_resolver_options() {
     [ -n "$with_resolver" ] || return 0
+    refuse_old_resolver
     if ! is_resolver_enabled && is_kubernetes_node; then
         fail "this is a Kubernetes node, whose cluster DNS cannot use a local resolver. Instead, let CoreDNS forward" \
             "the service domain; see: rollcall doctor --snippet coredns"
@@ -353,7 +360,7 @@ verify_resolver() { # NAMES
     done
 }
 
-# The README of release 1.0 replaced the host's name servers by hand.
+# The operator may have replaced the host's name servers with rollcall's by hand.
 warn_without_own_servers() {
     local each
     for each in $(without_block $resolv_conf | awk '$1 == "nameserver" { print $2 }'); do
@@ -387,11 +394,7 @@ enable_resolver() {
     if [ ! -e "$resolver_verified" ] || [ "$owner" != "$(cat "$resolver_owner")" ]; then
         undo_resolver
     fi
-    names=$(names_to_keep)
-    # In release 1.0, the name server's own name has no address if it listens only on wildcard addresses.
-    if [[ ! $(json_strings dns_listen <<<"$status") =~ ^((0\.0\.0\.0|\[::\]):[0-9]+,?)+$ ]]; then
-        names="ns.${resolver_domains[0]} $names"
-    fi
+    names="ns.${resolver_domains[0]} $(names_to_keep)"
     if [ ! -e "$resolver_verified" ]; then
         on_failure=undo_resolver_and_relay
         ! is_active "$relay_unit" || on_failure=undo_resolver # Containers may still depend on it.
@@ -404,33 +407,22 @@ enable_resolver() {
     verify_resolver "$names"
     on_failure=:
     put "$resolver_verified" 644 <<<"$owner"
-    remove_old_resolver
     warn_without_own_servers
 }
 
-disable_resolver() {
-    remove_old_resolver
-    undo_resolver
-}
-
-is_resolver_enabled() { [ -e "$resolver_owner" ] || [ -e "$old_resolver" ]; }
+is_resolver_enabled() { [ -e "$resolver_owner" ]; }
 
 # Follows a change of the servers or their domains. Nothing changes while they cannot be asked.
 refresh_resolver() {
     local status
-    refresh_old_resolver
-    if [ -e "$resolver_verified" ] && status=$(ask_for_status 2>/dev/null); then
-        plan_resolver "$status"
-        if [ -e "$resolver_name_servers" ]; then
-            when_plan_changed update_local_resolver
-        elif [ -e "$resolver_config" ] && [ -z "$uses_own_server" ]; then
-            when_plan_changed update_old_block
-        fi
-    fi
+    [ -e "$resolver_verified" ] && [ -e "$resolver_name_servers" ] || return 0
+    status=$(ask_for_status 2>/dev/null) || return 0
+    plan_resolver "$status"
+    when_plan_changed update_local_resolver
 }
 
 command_enable() {
-    local had_name_servers='' # Release 1.1 gave containers other ones, and lacks the file.
+    local had_name_servers=''
     [ ! -e "$resolver_name_servers" ] || had_name_servers=yes
     check_operands 0 0
     begin
@@ -450,11 +442,12 @@ command_enable() {
 
 command_disable() {
     check_operands 0 0
+    refuse_old_resolver
     if ! is_resolver_enabled; then
         say "The resolver is not enabled."
         return
     fi
     begin_without_systemd
-    step "restore the resolver" disable_resolver
+    step "restore the resolver" undo_resolver
     ! is_active "$relay_unit" || conclude "Running containers keep their DNS through $relay_unit, until the next boot."
 }

@@ -106,7 +106,8 @@ list_leases() {
         .services[] | select(.lease) | "\(token) \(.name) \(.id) \(.renew_timeout // "-")"' || fail_to_list instances
 }
 
-# Prints TOKEN SERVICE ID for each instance that is gone and still has an alert. Release 1.0 lacks the command.
+# Prints TOKEN SERVICE ID for each instance that is gone and still has an alert.
+# A failure only leaves those alerts open, so it must not prevent a revocation.
 list_lost_instances() {
     as_admin alerts --json 2>/dev/null |
         jq -r "$jq_authors"'.[] | select(.gone and .id) | "\(token) \(.service) \(.id)"' || :

@@ -152,10 +152,9 @@ class Instance:
 
 
 class Site(cluster_faults.Cluster):
-    """A single server is a standalone one. `programs` is a directory with those of another release. The client's
-    resolver is the current one, unless `has_resolver_of_1_1`."""
+    """A single server is a standalone one. `programs` is a directory with those of another release."""
 
-    def __init__(self, directory, rng, n_servers=cluster_faults.NODES, programs=None, has_resolver_of_1_1=False):
+    def __init__(self, directory, rng, n_servers=cluster_faults.NODES, programs=None):
         self.directory, self.rng, self.record = directory, rng, Record(check_tags=("primary.db",))
         self.client = os.path.join(programs, "rollcall") if programs else os.environ["ROLLCALL"]
         addresses = [f"{NETWORK}{1 + n}" for n in range(n_servers)]
@@ -168,8 +167,7 @@ class Site(cluster_faults.Cluster):
         self.instances = [Instance(service, host, has_tag=n == 0 and service.tag is not None) for service in SERVICES
                           for n, host in enumerate(rng.sample(self.applications, service.count))]
         endpoints = [(host.address, service.port) for host in self.applications for service in SERVICES]
-        self.has_resolver_of_1_1 = has_resolver_of_1_1
-        resolver = LocalResolver(directory, addresses, f"{NETWORK}254", programs if has_resolver_of_1_1 else None)
+        resolver = LocalResolver(directory, addresses, f"{NETWORK}254", programs)
         self.observer = Observer(self.client_host, self.nodes, NAMES, endpoints, resolver)
 
     def options(self, store, host):

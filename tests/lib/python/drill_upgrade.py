@@ -1,5 +1,5 @@
-"""The drill's upgrades. A schedule that begins with one of these steps starts on the programs of an earlier release,
-which are in ROLLCALL_TEST_OLD_RELEASE. Any other step may follow."""
+"""The drill's upgrades. A schedule that begins with one of these steps starts on the programs of the previous
+release, which are in ROLLCALL_TEST_OLD_RELEASE. Any other step may follow."""
 
 import json
 import os
@@ -68,13 +68,13 @@ def upgrade_application_host(site, host, programs):
 
 
 def upgrade_resolver(site, programs):
-    """The package restarts the local resolver. Its configuration and resolv.conf stay as 1.1 wrote them. That
-    set-up has no socket that outlasts the process, so a query in flight is repeated after 1 s."""
+    """The package restarts the local resolver. Its configuration and resolv.conf stay as they are. The drill has
+    no socket units, so a handover keeps the sockets open in their place."""
     site.note("the client's resolver is upgraded")
     server = site.observer.resolver.server
     server.use_programs(programs)
     with site.client_host:
-        server.restart()
+        server.replace()
 
 
 def upgrade(site):
@@ -88,7 +88,7 @@ def upgrade(site):
     for node in nodes:
         upgrade_server(site, node, programs)
         deploy(site)
-        if site.has_resolver_of_1_1 and node is nodes[0]:
+        if node is nodes[0]:
             upgrade_resolver(site, programs)
         site.settle()
         decisions.verify()
@@ -102,16 +102,10 @@ def upgrade(site):
     decisions.end_drain()
 
 
-# The name of each step, with the number of servers and the release that it starts with.
-UPGRADES = {
-    "upgrade_standalone_from_1_0": (1, "1.0.0"),
-    "upgrade_cluster_from_1_0": (3, "1.0.0"),
-    "upgrade_standalone_from_1_1": (1, "1.1.0"),
-    "upgrade_cluster_from_1_1": (3, "1.1.0"),
-}
+# The name of each step, with its number of servers.
+UPGRADES = {"upgrade_standalone": 1, "upgrade_cluster": 3}
 
 
 def make_old_site(directory, rng, step):
-    n_servers, release = UPGRADES[step]
-    programs = os.path.join(os.environ["ROLLCALL_TEST_OLD_RELEASE"], release)
-    return Site(directory, rng, n_servers, programs, has_resolver_of_1_1=release == "1.1.0")
+    programs = os.path.join(os.environ["ROLLCALL_TEST_OLD_RELEASE"], "1.2.0")
+    return Site(directory, rng, UPGRADES[step], programs)

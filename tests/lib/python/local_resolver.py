@@ -13,52 +13,37 @@ from source_tree import source_path
 NEW_MOUNTS = 0x20000  # CLONE_NEWNS
 STATUS = """'{"domain_0":"service.local"}'"""
 PLAN = f"""
-for part in base local_resolver resolver resolver_old; do . "$0/$part.sh"; done
+for part in "$0"/{{base,local_resolver,resolver*}}.sh; do . "$part"; done
 servers=("$@")
 name_servers=("$loopback_address" "${{container_addresses[@]}}")
 plan_resolver {STATUS}
 """
-PLAN_OF_1_1 = f'. "$0/base.sh"; . "$0/resolver.sh"; servers=("$@"); plan_resolver {STATUS}; '
 
 
-def run_setup(parts, commands, servers):
-    """Returns the output of shell commands that use the set-up shell in the directory `parts`."""
-    command = ["bash", "-c", commands, parts, *servers]
-    return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
-
-
-def generate(servers, upstream):
-    """Returns the addresses that the resolver adds to the host, the host's resolv.conf, and the configuration."""
+def generate(parts, servers, upstream):
+    """Returns the addresses that the resolver adds to the host, the host's resolv.conf, and the configuration.
+    `parts` is the directory of the set-up shell."""
     def run(commands):
-        return run_setup(source_path("src/cli/setup"), PLAN + commands, servers)
+        command = ["bash", "-c", PLAN + commands, parts, *servers]
+        return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
 
     return (run('echo "${container_addresses[@]}"').split(), run(f"with_block <(echo nameserver {upstream})"),
             run('print_resolver_config "${name_servers[@]}"'))
 
 
-def generate_with_1_1(release, servers, upstream):
-    def run(commands):
-        return run_setup(f"{release}/source/contrib/cluster", PLAN_OF_1_1 + commands, servers)
-
-    return [], run(f"print_block; echo nameserver {upstream}"), run("print_resolver_config")
-
-
 class LocalResolver:
     """Needs a network namespace, because it uses port 53. `directory` receives the host's resolv.conf.
 
-    With `release_1_1`, a directory of tests/lib/old_release, that release sets the host up and runs the resolver."""
+    With `release`, a directory of tests/lib/old_release, that release sets the host up and runs the resolver."""
 
-    def __init__(self, directory, servers, upstream, release_1_1=None):
-        if release_1_1:
-            self.addresses, resolv_conf, config = generate_with_1_1(release_1_1, servers, upstream)
-        else:
-            self.addresses, resolv_conf, config = generate(servers, upstream)
+    def __init__(self, directory, servers, upstream, release=None):
+        parts = f"{release}/source/src/cli/setup" if release else source_path("src/cli/setup")
+        self.addresses, resolv_conf, config = generate(parts, servers, upstream)
         self.directory = pathlib.Path(directory)
         (self.directory / "resolv.conf").write_text(resolv_conf)
         (self.directory / "nsswitch.conf").write_text("hosts: files dns\n")
         self.server = Server(config=config, dev=False, dns=None, registry=None, http=None,
-                             options={"forward.upstreams": self.directory / "resolv.conf"},
-                             programs=release_1_1 or os.environ.get("ROLLCALL_RESOLVER_PROGRAMS"))
+                             options={"forward.upstreams": self.directory / "resolv.conf"}, programs=release)
 
     def __enter__(self):
         for address in self.addresses:

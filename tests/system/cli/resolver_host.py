@@ -99,7 +99,7 @@ class ResolverHost(LoneHost):
         # With a read-only /sys, NetworkManager does not wait for udev.
         self.wrapper[-2] = "mount -t sysfs -o ro sysfs /sys && " + self.wrapper[-2]
         # The doctor must not see this machine's own set-up of the local resolver.
-        settings = os.path.dirname(built_in_path(os.environ["ROLLCALL"], "/resolver/owner"))
+        settings = os.path.dirname(built_in_path(os.environ["ROLLCALL"], "/resolver/name-servers"))
         if os.path.isdir(settings):
             os.mkdir(f"{directory}/resolver")
             self.wrapper[-2] = f"mount --bind {directory}/resolver {settings} && " + self.wrapper[-2]

@@ -95,18 +95,14 @@ def test_local_resolver_serves_both_engines(host):
         [("error", f"{name} containers get 8.8.8.8", ENABLE) for name in ("Docker", "Podman")]
     host.list(*LOCAL_RESOLVER)
     host.write_setting("/resolver/name-servers", " ".join(LOCAL_RESOLVER) + "\n")
-    host.write_setting("/resolver/owner", "")
     host.assert_no_findings()
 
 
-@pytest.mark.parametrize("name, message", [("/resolver/name-servers", "does not respond on 127.0.0.80,"),
-                                           ("/resolver/owner", "an earlier release"),
-                                           ("/cluster/resolver", "an earlier release")])
-def test_dead_or_outdated_local_resolver_is_reported(host, name, message):
-    host.write_setting(name, " ".join(LOCAL_RESOLVER) + "\n")
+def test_dead_local_resolver_is_reported(host):
+    host.write_setting("/resolver/name-servers", " ".join(LOCAL_RESOLVER) + "\n")
     host.start()
     (finding,) = (f for f in host.doctor() if f["state"] != "ok")
-    assert finding["state"] == "warning" and message in finding["message"]
+    assert finding["state"] == "warning" and "does not respond on 127.0.0.80," in finding["message"]
     assert "`sudo rollcall resolver enable` again" in finding["advice"]
 
 

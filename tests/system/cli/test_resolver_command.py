@@ -29,14 +29,6 @@ RESOLV_CONF = "/etc/resolv.conf"
 LOCAL_SERVERS = ["127.0.0.80", "169.254.80.53"]
 OWN_LINES = f"# Ask before editing.\nsearch corp.example\nnameserver\t{ROUTER}  \n\noptions ndots:1\n"
 
-OLD_BLOCK = f"""# Start of the lines that rollcall resolver maintains
-nameserver 127.0.0.80
-nameserver {SERVER}
-nameserver {SERVER}
-options timeout:1 attempts:5
-"""
-OLD_BLOCK_END = "# End of the lines that rollcall resolver maintains\n"
-
 # What Docker sets up for its default bridge, and one container on it.
 BRIDGE = """
 ip link add docker0 up type bridge
@@ -204,30 +196,13 @@ def test_a_kubernetes_node_is_refused_unless_it_is_enabled(host):
     assert_all_resolve(host)
 
 
-@pytest.mark.parametrize("block", [OLD_BLOCK + OLD_BLOCK_END, OLD_BLOCK], ids=["whole", "without_end"])
-def test_the_block_of_release_1_1_goes_and_the_hosts_lines_stay(host, block):
-    own_lines = f"nameserver {ROUTER}\nsearch corp.example\n"  # The first looks like a line of the block.
-
-    def enable_as_release_1_1():
-        host.run(f"mkdir -p {host.etc}/resolver; echo file | tee {host.etc}/resolver/{{owner,verified}}")
-        host.path(RESOLV_CONF).write_text(block + own_lines)
-        host.path("/etc/resolv.conf.head").write_text(block)
-        host.path("/etc/dhcp/dhclient-enter-hooks.d/rollcall").write_text("make_resolv_conf() { :; }\n")
-
-    def assert_disable_restores():
-        host.run(DISABLE)
-        assert host.path(RESOLV_CONF).read_text() == own_lines
-        assert host.run("find /etc/resolv* /etc/dhcp -type f").split() == [RESOLV_CONF]
-
-    enable_as_release_1_1()
-    assert_disable_restores()
-
-    enable_as_release_1_1()
-    host.run(ENABLE)
-    assert name_servers(host) == LOCAL_SERVERS
-    assert "timeout" not in host.path(RESOLV_CONF).read_text()
-    assert_all_resolve(host)
-    assert_disable_restores()
+@pytest.mark.parametrize("files", ["cluster/resolver", "resolver/{owner,verified}"], ids=["1.0", "1.1"])
+def test_the_set_up_of_an_unsupported_release_is_left_alone(host, files):
+    host.run(f"mkdir -p {host.etc}/{{cluster,resolver}}; echo file | tee {host.etc}/{files}")
+    before = settings(host)
+    for command in ENABLE, DISABLE:
+        assert "use the programs of release 1.2" in host.refusal(command)
+        assert settings(host) == before
 
 
 def test_dhclient_keeps_the_local_resolver_and_obeys_the_operators_hook(host):
