@@ -430,11 +430,7 @@ static void on_setting(void *arg, const struct registry_setting *setting)
 
 static void create_core(struct lone_node *n)
 {
-    const struct service_policy policy = {.ttl_s = 5,
-                                          .max_answers = 8,
-                                          .check = n->default_check,
-                                          .protect_threshold = n->protect_percent,
-                                          .protect_time_ms = 60000};
+    const struct service_policy policy = {.ttl_s = 5, .max_answers = 8, .check = n->default_check};
     const struct registry_options options = {.lease_default_ms = 10000,
                                              .lease_min_ms = 1000,
                                              .lease_max_ms = 60000,

@@ -66,7 +66,6 @@ struct lone_node {
 
     /* With a registry. */
     struct check_spec *default_check; /* Of all services, or NULL. Owned. */
-    uint8_t protect_percent;          /* Of all services. */
     struct running_probe probes[LONE_CALLS_MAX];
     size_t n_probes;
     struct registry *registry;

@@ -903,7 +903,6 @@ static void run_start_module(void)
 {
     struct err e;
     size_t len;
-    node.protect_percent = (uint8_t)number_option("protect", 0);
     if (lone_node_start_module(&node, expand(words[1], &len), &e) != 0)
         RESULT("%s", e.text);
 }
@@ -1019,7 +1018,7 @@ static const struct script_command {
      * all with [serial= times=] */
     {"from", run_from, true},
 
-    {"start-module", run_start_module, false}, /* start-module [CONFIGURATION] [protect=PERCENT]: see lone_module.h */
+    {"start-module", run_start_module, false}, /* start-module [CONFIGURATION]: see lone_module.h */
     {"emit", run_emit, true},        /* emit self-check | certificates | addresses | retake | finish | leave */
     {"upgrade", run_upgrade, false}, /* upgrade none | taking-over | settling | handed-over */
     {"stop", run_stop, false},       /* stop signal | replaced */

@@ -7,12 +7,9 @@
  * - Each reply agrees with the model, which is built from the change events alone.
  * - Revisions of changes strictly increase.
  * - The registry's counters match its contents.
- * - An instance whose lease has expired is in the state `lost` or has a pending operation. In protection mode it stays
- *   `lost` for at most protect_time. Otherwise it is never `lost`, provided that the store accepts all writes.
- *   The exception is a plain drain, which outlasts the lease.
- * - Protection mode is active only while the healthy share of instances is below the threshold, and starts with the
- *   failure of a served instance. It lasts at most protect_time in total until the service has been healthy for that
- *   long. An instance that is draining or has never passed its checks is not served.
+ * - An instance whose lease has expired is in the state `lost` or has a pending operation. It is never `lost` while
+ *   the store accepts all writes. The exception is a plain drain, which outlasts the lease.
+ * - An instance that is draining or has never passed its checks is not served.
  * - Flap suppression lasts at most flap_hold, doubled for each earlier suppression, up to FLAP_HOLD_MAX_MS.
  * - Static instances are in the registry but not in the store. For all others, the store matches the registry once it
  *   accepts writes again.
@@ -53,14 +50,6 @@ struct model_instance {
     bool is_static;       /* After the last step, the registry listed this instance as file-defined. */
 };
 
-/* Model of a service's protection mode. */
-struct model_protection {
-    bool is_active, is_below_threshold;
-    /* Total time in protection mode since the last lasting recovery; when that total was last updated; and when the
-     * service last became healthy. */
-    uint64_t active_ms, updated_ms, healthy_since_ms;
-};
-
 struct pending {
     struct store_op op;
     struct model_instance *instance;
@@ -78,23 +67,21 @@ static struct model {
     struct effects effects;
     struct instance_spec *specs[IDS][VARIANTS], *file_specs[IDS][VARIANTS];
     struct model_instance instances[INSTANCES];
-    struct model_protection protections[SERVICES];
     struct service_policy policy;
     struct registry_options options;
-    bool may_protect; /* Protection mode may start: a served instance failed, or the policy was reloaded. */
     struct pending ops[REQUESTS_MAX * 4];
     size_t first_op, n_ops;
     struct tracked_request requests[REQUESTS_MAX];
     uint64_t n_requests, n_answered, now_ms, revision;
-    uint64_t seed, n_protections, n_suppressions;
+    uint64_t seed, n_suppressions;
     struct rng rng;
 } * m;
 
 /* Seeds outside the default range that have exposed bugs. */
 static const uint64_t regression_seeds[] = {1286, 3909, 23113};
 
-/* Totals over all runs, used to verify that the test exercises protection mode and flap suppression. */
-static uint64_t total_protections, total_suppressions;
+/* Total over all runs, used to verify that the test exercises flap suppression. */
+static uint64_t total_suppressions;
 
 #define expect(x) ((x) ? (void)0 : fail(#x, __LINE__))
 
@@ -152,25 +139,8 @@ static void on_persist(const struct effect *x)
     m->ops[m->n_ops++] = (struct pending){.op = x->u.persist, .instance = c};
 }
 
-/* Records the start or end of protection mode. check_protection accumulates its duration between steps. */
-static void on_protection(const struct effect *x)
-{
-    struct model_protection *w = &m->protections[strcmp(x->u.change.service->name, services[1]) == 0];
-    expect(x->u.change.instance == NULL && (x->u.change.kind == CHANGE_PROTECTION_STARTED) != w->is_active);
-    w->active_ms += w->is_active ? m->now_ms - w->updated_ms : 0;
-    w->updated_ms = m->now_ms;
-    w->is_active = !w->is_active;
-    m->n_protections += w->is_active;
-    expect(!w->is_active || m->may_protect);
-    expect(!w->is_active || x->u.change.service->policy.protect_threshold > 0);
-}
-
 static void on_change(const struct effect *x, bool is_completion)
 {
-    if (x->u.change.kind == CHANGE_PROTECTION_STARTED || x->u.change.kind == CHANGE_PROTECTION_ENDED) {
-        on_protection(x);
-        return;
-    }
     if (x->u.change.kind == CHANGE_POLICY)
         return;
     const struct instance_spec *d =
@@ -183,15 +153,11 @@ static void on_change(const struct effect *x, bool is_completion)
     expect(c->state == x->u.change.old_state);
     expect(x->u.change.is_removed == (x->u.change.new_state == STATE_NONE));
     c->exists = !x->u.change.is_removed;
-    m->may_protect |= instance_state_is_healthy(c->state) && !instance_state_is_healthy(x->u.change.new_state);
     if (x->u.change.new_state == STATE_HELD && c->state != STATE_HELD) {
         c->held_since_ms = m->now_ms;
         c->hold_max_ms = c->hold_max_ms == 0 ? m->options.flap_hold_ms : MIN(2 * c->hold_max_ms, FLAP_HOLD_MAX_MS);
         m->n_suppressions++;
     }
-    if (x->u.change.is_service_removed)
-        m->protections[strcmp(x->u.change.service->name, services[1]) == 0] =
-            (struct model_protection){.updated_ms = m->now_ms};
     c->state = x->u.change.new_state;
     if (c->state == STATE_STARTING || c->state == STATE_NONE)
         c->has_passed = false;
@@ -216,7 +182,6 @@ static void step(const struct event *ev)
 {
     int rc = registry_step(m->registry, ev, m->now_ms, &m->effects);
     expect(rc == 0);
-    m->may_protect = false;
     on_effects(ev->type == EVENT_STORE);
 }
 
@@ -229,24 +194,6 @@ static bool counts_as_failed(const struct instance *i)
     return c->has_passed && has_failed && i->drains == 0;
 }
 
-static void check_protection(const struct service *s, uint64_t n_failed)
-{
-    struct model_protection *w = &m->protections[strcmp(s->name, services[1]) == 0];
-    const struct service_policy *p = &s->policy;
-    bool is_below_threshold = n_failed > 0 && s->n_healthy * 100ULL < (s->n_healthy + n_failed) * p->protect_threshold;
-    expect(s->n_failed == n_failed && s->is_protected == w->is_active);
-    expect(!w->is_active || is_below_threshold);
-    if (w->is_below_threshold && !is_below_threshold)
-        w->healthy_since_ms = m->now_ms;
-    if (!w->is_below_threshold && is_below_threshold && m->now_ms - w->healthy_since_ms >= p->protect_time_ms)
-        w->active_ms = 0;
-    w->is_below_threshold = is_below_threshold;
-    if (w->is_active)
-        w->active_ms += m->now_ms - w->updated_ms;
-    w->updated_ms = m->now_ms;
-    expect(!w->is_active || w->active_ms <= p->protect_time_ms + WHEEL_TICK_MS);
-}
-
 static void check_instance(const struct instance *i, uint64_t counted[3])
 {
     struct model_instance *c = find_instance(i->service->name, i->spec->id);
@@ -255,8 +202,7 @@ static void check_instance(const struct instance *i, uint64_t counted[3])
     expect(!c->is_static || (c->has_file && !c->is_stored && i->deadline_ms == UINT64_MAX && c->n_pending == 0));
     expect(i->deadline_ms == UINT64_MAX || i->deadline_ms + WHEEL_TICK_MS > m->now_ms || i->state == STATE_LOST ||
            c->n_pending > 0 || (i->state == STATE_DRAINING && (i->drains & DRAIN_PLAIN) != 0));
-    expect(i->state != STATE_LOST || instance_end_ms(i) + WHEEL_TICK_MS > m->now_ms || c->n_pending > 0 ||
-           c->is_rejected);
+    expect(i->state != STATE_LOST || c->n_pending > 0 || c->is_rejected);
     expect(i->state != STATE_HELD || m->now_ms < c->held_since_ms + c->hold_max_ms + WHEEL_TICK_MS || c->n_pending > 0);
     expect(i->is_failed == counts_as_failed(i));
     expect(!instance_is_served(i) || c->has_passed);
@@ -277,7 +223,7 @@ static void check_invariants(void)
         for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next)
             check_instance(CONTAINER_OF(at, struct instance, link), counted);
         expect(s->n_registered == counted[0] && s->n_healthy == counted[1]);
-        check_protection(s, counted[2]);
+        expect(s->n_failed == counted[2]);
         all[0] += counted[0];
         all[1] += counted[1];
         n_services++;
@@ -376,19 +322,13 @@ static void flap_instance(void)
     step(&ev);
 }
 
-/* Simulates a reload with a random protection threshold and flap suppression on or off. This may start protection
- * mode. */
+/* Simulates a reload with flap suppression on or off. */
 static void reload(void)
 {
-    static const uint16_t thresholds[] = {0, 50, 80, 100};
-    m->policy.protect_threshold = thresholds[rng_below(&m->rng, 4)];
     m->options.flap_changes = rng_below(&m->rng, 2);
     int rc = registry_configure(m->registry, &m->options, &m->policy, NULL, 0, m->now_ms, &m->effects);
     expect(rc == 0);
-    m->may_protect = true;
     on_effects(false);
-    for (size_t i = 0; i < SERVICES && m->policy.protect_threshold == 0; i++)
-        m->protections[i] = (struct model_protection){.updated_ms = m->now_ms};
     run_timers();
 }
 
@@ -469,7 +409,7 @@ static void setup(uint64_t seed)
     m->seed = m->rng.state = seed;
     m->revision = 1000;
     m->options = o;
-    m->policy = (struct service_policy){.ttl_s = 5, .protect_time_ms = 3000};
+    m->policy = (struct service_policy){.ttl_s = 5};
     int rc = registry_new(&m->options, &m->policy, m->revision, seed, 0, &m->registry);
     must(rc == 0);
     effects_init(&m->effects);
@@ -482,7 +422,6 @@ static void setup(uint64_t seed)
 
 static void teardown(void)
 {
-    total_protections += m->n_protections;
     total_suppressions += m->n_suppressions;
     registry_free(m->registry);
     effects_fini(&m->effects);
@@ -537,6 +476,6 @@ int main(int argc, char **argv)
         run(seed, seed % 10 == 0);
     for (size_t i = 0; i < sizeof(regression_seeds) / sizeof(regression_seeds[0]); i++)
         run(regression_seeds[i], false);
-    printf("%" PRIu64 " guards, %" PRIu64 " holds\n", total_protections, total_suppressions);
-    return total_protections < 100 || total_suppressions < 100;
+    printf("%" PRIu64 " holds\n", total_suppressions);
+    return total_suppressions < 100;
 }

@@ -37,7 +37,7 @@ static void start(struct node *n)
                                                     .expiry_slice = 100,
                                                     .is_shared = true,
                                                     .lease_slack_ms = MAX_STALENESS_MS};
-    static const struct service_policy policy = {.ttl_s = 5, .protect_threshold = 50, .protect_time_ms = 1000};
+    static const struct service_policy policy = {.ttl_s = 5};
     int rc = registry_new(&options, &policy, 1, m->seed, m->now_ms, &n->registry);
     expect(rc == 0);
     memset(n->others, 0, sizeof(n->others));

@@ -387,7 +387,8 @@ static void describe_match(struct explanation *x, const char *name)
                      "%u instance%s of %s%s%s; a peers name includes them regardless of health, priority and region.",
                      x->n_registered, plural, name, with, label);
     else if (x->is_fallback)
-        add_sentence(x, "No instance of this name is healthy, so on_empty = all serves all of them.");
+        add_sentence(x,
+                     "No instance of this name is healthy, so on_empty = all serves all that are not drained or lost.");
     else if (x->match.service != NULL)
         add_sentence(x, "%u instance%s of %s%s%s, %u of them included in responses%s.", x->n_registered, plural, name,
                      with, label, x->n_served, x->has_last_resorts ? " as a last resort" : "");
@@ -406,7 +407,7 @@ static void describe_match(struct explanation *x, const char *name)
 }
 
 /* Adds the sentences for any name except the reverse name of a registered address: what it refers to, and then a
- * similar name if it may be mistyped, or a note if the service is in protection mode. */
+ * similar name if it may be mistyped. */
 static void describe_name(struct explanation *x)
 {
     if (x->service == NULL) {
@@ -419,9 +420,6 @@ static void describe_name(struct explanation *x)
         return;
     }
     describe_match(x, x->service->name);
-    bool depends_on_health = !x->match.is_id && !x->match.is_peers;
-    if (x->service->is_protected && depends_on_health)
-        add_sentence(x, "Too few instances are healthy, so protection mode also serves the failed ones.");
 }
 
 /* Adds sentences that say why responses omit addresses, and that all.NAME has them all. */

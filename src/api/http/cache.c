@@ -67,7 +67,7 @@ uint64_t http_cache_version(const struct service *s, uint64_t index)
     uint64_t version = hash_mix(index, HASH_C1);
     if (s == NULL)
         return version;
-    return hash_mix(version ^ ((uint64_t)s->check_changes << 1 | s->is_protected), HASH_C2);
+    return hash_mix(version ^ s->check_changes, HASH_C2);
 }
 
 /* While the cache exceeds its size limit, evicts the responses that no request is using. */

@@ -149,14 +149,6 @@ struct http_app {
     const bool *is_joining;                     /* true until a cluster node has loaded the registry */
 };
 
-#define HTTP_PROTECTION_LOG_LEN 64
-
-/* Ring of services that entered or left protection mode. The mode is node-local, so these events have no revision. */
-struct http_protection_log {
-    uint64_t n; /* total events since startup; event i is at index i % HTTP_PROTECTION_LOG_LEN */
-    char services[HTTP_PROTECTION_LOG_LEN][SERVICE_NAME_MAX + 1];
-};
-
 /* A borrowed list of domains. Each also matches its subdomains. */
 struct http_names {
     const struct dns_name *items;
@@ -185,9 +177,8 @@ struct http_server {
     struct http_ids *ids;          /* the creator of this struct frees `ids` and `cache` */
     struct http_cache *cache;
     uint64_t catalog_revision, removal_revision; /* last TOPIC_CATALOG change; last removal of a service */
-    struct http_protection_log protection_log;
-    const struct alert_tracker *alert_events; /* alert events for /v1/history */
-    struct notify *notify;                    /* for the silences; may be NULL */
+    const struct alert_tracker *alert_events;    /* alert events for /v1/history */
+    struct notify *notify;                       /* for the silences; may be NULL */
     struct querylog *querylog;
     struct answer_reader *reader; /* answers DNS queries for /v1/query on this thread; may be NULL */
     struct http_app app;
@@ -196,7 +187,7 @@ struct http_server {
     bool (*is_guest_address)(struct http_server *s, const char *address);
 };
 
-/* Call after every registry change. Updates the revisions behind the indexes, the protection log and the ID index.
+/* Call after every registry change. Updates the revisions behind the indexes and the ID index.
  * Returns true if the change also affects TOPIC_CATALOG. */
 bool http_server_changed(struct http_server *s, const struct registry_change *change);
 /* Converts a revision to an X-Consul-Index, which is positive and below 10^14. Each revision adds 2. */

@@ -17,7 +17,7 @@ uint64_t http_index(const struct http_server *s, uint64_t revision)
         first = deps->store_vtable->first_revision(deps->store);
     uint64_t base = first / US_PER_INDEX % INDEX_BASE_MAX;
     uint64_t n_revisions = MAX(revision, first) - first;
-    /* The step of 2 leaves a value below each index for protection mode (consul_index). The 1 keeps it positive. */
+    /* The step of 2 must stay, or an upgrade would lower the indexes. The 1 keeps them positive. */
     return base + 2 * n_revisions + 1;
 }
 
@@ -36,21 +36,12 @@ static void raise_to(uint64_t *index, uint64_t revision)
     *index = MAX(*index, revision);
 }
 
-/* Logs that the service has entered or left protection mode. A full ring loses its oldest entry. */
-static void record_protection(struct http_protection_log *g, const struct service *s)
-{
-    char *name = g->services[g->n++ % HTTP_PROTECTION_LOG_LEN];
-    memcpy(name, s->name, strlen(s->name) + 1);
-}
-
 bool http_server_changed(struct http_server *s, const struct registry_change *x)
 {
     enum change_kind kind = x->kind;
     bool has_new_spec =
         kind == CHANGE_REGISTERED || kind == CHANGE_REPLACED || kind == CHANGE_TAGS || kind == CHANGE_OVERRIDDEN;
     bool is_catalog = has_new_spec || x->is_removed;
-    if (kind == CHANGE_PROTECTION_STARTED || kind == CHANGE_PROTECTION_ENDED)
-        record_protection(&s->protection_log, x->service);
     if (is_catalog)
         raise_to(&s->catalog_revision, x->revision);
     if (x->is_removed && x->service->n_registered == 0)

@@ -56,7 +56,8 @@ void change_cursor_snapshot(struct change_cursor *c, struct registry *r)
     registry_walk(r, selected, &c->walk);
 }
 
-bool change_cursor_shows(const struct change_cursor *c, const struct access_client *client, const char *service)
+/* Returns true if the cursor selects the service and the client may read it. */
+static bool change_cursor_shows(const struct change_cursor *c, const struct access_client *client, const char *service)
 {
     char folded[SERVICE_NAME_MAX + 1];
     bool is_selected = selects_all(c) || strcmp(label_fold(service, folded), c->service) == 0;

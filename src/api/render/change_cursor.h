@@ -45,8 +45,6 @@ void change_cursor_snapshot(struct change_cursor *c, struct registry *r);
  * can then continue it. */
 bool change_cursor_is_lost(const struct change_cursor *c, const struct access_client *client,
                            const struct changelog *changelog);
-/* Returns true if the cursor selects the service and the client may read it. */
-bool change_cursor_shows(const struct change_cursor *c, const struct access_client *client, const char *service);
 /* Advances the cursor within the budget of `sink`: passes it the rest of any snapshot, then the changes that the client
  * may see, and calls sink->live on first catching up. Returns true if the client is up to date. The change log must
  * still have the next change (see change_cursor_is_lost). */

@@ -20,7 +20,7 @@ static uint32_t count_unresolved(const struct service *s)
 void render_count_fields(struct writer *w, const struct service *s)
 {
     writer_number(w, "registered", s != NULL ? s->n_registered : 0);
-    writer_number(w, "served", s != NULL ? service_served_count(s) : 0);
+    writer_number(w, "served", s != NULL ? s->n_chosen : 0);
     writer_open_map(w, "states");
     for (enum instance_state state = STATE_STARTING; s != NULL && state <= STATE_LOST; state++)
         if (s->by_state[state] > 0)
@@ -60,20 +60,13 @@ static void write_virtuals(struct writer *w, const struct publisher *p, const ch
 void render_service_fields(struct writer *w, const struct render_context *context, const char *name,
                            const struct service *s)
 {
-    uint64_t revision = 0;
-    uint64_t protection_ms = 0;
-
-    if (s != NULL) {
-        revision = s->revision;
-        protection_ms = render_remaining_ms(context, service_protection_end_ms(s));
-    }
     writer_text(w, "name", name);
     render_count_fields(w, s);
     uint32_t n_unresolved = count_unresolved(s);
     if (n_unresolved > 0)
         writer_number(w, "unresolved", n_unresolved);
-    writer_number(w, "revision", revision);
-    writer_number(w, "protection_ms", protection_ms);
+    writer_number(w, "revision", s != NULL ? s->revision : 0);
+    writer_number(w, "protection_ms", 0); /* Clients that were generated from the API may require it. */
     write_spillover(w, context->publisher, s);
     write_virtuals(w, context->publisher, name);
     const struct override *o = registry_service_override(context->registry, name);

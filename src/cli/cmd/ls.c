@@ -77,12 +77,10 @@ static void write_count(const struct reply *service, const char *field, struct b
 }
 
 /* Writes the ISSUES cell of a service: "down" if it has no instances, the counts of instances that are not passing,
- * unresolved or silent, a name that DNS cannot serve, protection mode, and the regions whose traffic spills over. */
+ * unresolved or silent, a name that DNS cannot serve, and the regions whose traffic spills over. */
 static void write_issues(const struct reply *service, struct buf *out)
 {
     const struct reply *spillover = reply_field_list(service, "spillover");
-    int64_t protection_ms = reply_field_number(service, "protection_ms", 0);
-    char text[DURATION_TEXT_MAX];
     if (reply_field_number(service, "registered", 0) == 0)
         buf_puts(out, "down");
     write_states(service, out);
@@ -91,10 +89,6 @@ static void write_issues(const struct reply *service, struct buf *out)
     if (!service_name_is_in_dns(reply_field_text(service, "name", ""))) {
         separate(out, ", ");
         buf_puts(out, "not in DNS (dot in the name)");
-    }
-    if (protection_ms > 0) {
-        separate(out, ", ");
-        buf_printf(out, "protection mode for %s", duration_format(screen_whole_seconds_ms(protection_ms), text));
     }
     for (size_t i = 0; i < spillover->n; i++) {
         separate(out, ", ");
@@ -136,9 +130,7 @@ static void write_state(const struct reply *i, struct buf *out)
         buf_printf(out, " %s", duration_format(screen_whole_seconds_ms(remaining_ms), text));
     const char *reason = reply_field_text(i, "reason", state);
     const char *grade = reply_field_text(i, "grade", "");
-    if (strcmp(reason, served_rules[REASON_PROTECTED].name) == 0)
-        buf_puts(out, ", served");
-    else if (strcmp(reason, grade) == 0)
+    if (strcmp(reason, grade) == 0)
         buf_printf(out, ", served as %s", strcmp(grade, grade_name(GRADE_DOUBTFUL)) == 0 ? grade : "last resort");
     else if (strcmp(reason, state) != 0)
         buf_printf(out, ", %s", reason);

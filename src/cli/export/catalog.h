@@ -19,7 +19,7 @@
 struct catalog_instance {
     struct instance_spec *spec; /* owned; excludes checks inherited from a [service NAME] section */
     enum instance_state state;
-    bool is_served;   /* healthy, or served by protection mode */
+    bool is_served;   /* the service's name has chosen it */
     bool is_stopping; /* drained only by its own client, until it is registered again */
     bool has_host;    /* Its addresses are those of a host name. */
     uint16_t srv_weight;

@@ -2,7 +2,7 @@
  *
  * One connection runs WATCH from the revision in INFO, which avoids a snapshot. A second one reads the registry. A
  * change marks the file stale, and it is rewritten at most once per --interval. WATCH does not report the effects
- * of a reload, of protection mode and of resolved host names, so the client also polls INFO.
+ * of a reload and of resolved host names, so the client also polls INFO.
  *
  * If the connection fails or INFO times out, the file is kept. The client reconnects with backoff and rewrites the
  * file, because it may have missed changes. Too few instances or a write error are reported once and retried after the
@@ -31,7 +31,7 @@
 
 /* INFO fields that reveal changes for which WATCH sends no frame. */
 struct info_counters {
-    uint64_t services, n_protected, protected_total; /* A server of version 1.0 has only these. */
+    uint64_t services;
     uint64_t quiet_changes;
 };
 
@@ -61,8 +61,6 @@ static bool update_counters(struct export_watcher *watcher, const char *text)
 {
     const struct info_counters previous = watcher->counters;
     watcher->counters.services = server_info_number(text, "services");
-    watcher->counters.n_protected = server_info_number(text, "services_protected");
-    watcher->counters.protected_total = server_info_number(text, "protections_total");
     watcher->counters.quiet_changes = server_info_number(text, "quiet_changes_total");
     return memcmp(&previous, &watcher->counters, sizeof(previous)) != 0;
 }

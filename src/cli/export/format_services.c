@@ -165,9 +165,13 @@ static void begin(struct format_run *f)
 
 static void service(struct format_run *f, const struct catalog_service *s)
 {
-    for (size_t i = 0; i < s->n; i++)
-        if (!spec_is_from_consul(s->instances[i].spec)) /* Only the import can register it. */
-            write_instance(f, s, &s->instances[i]);
+    for (size_t k = 0; k < s->n; k++) {
+        const struct catalog_instance *i = &s->instances[k];
+        if (spec_is_from_consul(i->spec)) /* Only the import can register it. */
+            continue;
+        if (i->state != STATE_LOST) /* The file has no states, so loading it would revive the instance. */
+            write_instance(f, s, i);
+    }
 }
 
 static void end(struct format_run *f)

@@ -151,13 +151,8 @@ static bool collect_service(struct local_snapshot *s)
 static bool collect_instance(struct local_snapshot *s, const struct instance *i)
 {
     const struct verdict v = instance_own_verdict(i);
-    struct sqlite_copy_row row = {
+    const struct sqlite_copy_row row = {
         .service = s->service, .spec = i->spec, .state = v.state, .finding = v.finding, .drains = i->drains};
-    /* Protection mode is not saved, so the failed instances that it serves are saved as passing. */
-    if (instance_reason(i, served_name_of(i->service)) == REASON_PROTECTED) {
-        row.state = STATE_PASSING;
-        row.finding = FINDING_NONE;
-    }
     buf_append(&s->rows, &row, sizeof(row));
     if (s->rows.failed)
         return false;

@@ -323,7 +323,7 @@ static int publish_changes(struct core *c, const struct loop_time *t)
 static bool deliver_replies(struct core *c, const struct loop_time *t)
 {
     size_t from = c->queue.n;
-    int rc = overrides_apply(c->deps.registry, NULL, t->now_ms, &c->queue);
+    int rc = overrides_apply(c->deps.registry, NULL, &c->queue);
     execute_effects(c, &c->queue, from, t);
     if (rc == 0)
         rc = publish_changes(c, t);

@@ -384,7 +384,7 @@ static bool is_health_known(const struct alert_tracker *tracker, const struct al
     if (s == NULL)
         return false;
     if (!alert_event_is_about_instance(event))
-        return service_served_count(s) > 0 || s->n_registered > s->by_state[STATE_STARTING];
+        return s->n_chosen > 0 || s->n_registered > s->by_state[STATE_STARTING];
     const struct instance *i = registry_instance(s, event->subject);
     return i != NULL && i->state != STATE_STARTING;
 }
@@ -470,7 +470,7 @@ void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us)
     /* The restart has ended the timing of outages, and a last resort may not change again for a day. */
     const struct registry *r = tracker->registry;
     for (const struct service *s = registry_each(r, NULL); s != NULL; s = registry_each(r, s)) {
-        if (s->n_healthy == 0 && service_served_count(s) > 0) {
+        if (s->n_healthy == 0 && s->n_chosen > 0) {
             const struct occasion o = occasion_now(tracker, s->name, wall_us);
             judge_service(tracker, &o);
         }

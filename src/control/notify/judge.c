@@ -41,7 +41,7 @@ struct alert_update update_for(const struct occasion *o, const char *subject, en
                   .severity = alert_kind_is_failure(kind) ? SEVERITY_WARNING : SEVERITY_INFO,
                   .service = o->name,
                   .subject = subject,
-                  .n_served = service_served_count(o->service),
+                  .n_served = o->service->n_chosen,
                   .n_registered = o->service->n_registered},
         .skips_history = o->is_quiet,
         .is_cluster_wide = true,
@@ -97,7 +97,7 @@ void judge_instance(struct alert_tracker *tracker, const struct occasion *o, con
 {
     struct alert *alert = alerts_find(&tracker->alerts, o->name, i->spec->id);
     struct alert_update update = update_for(o, i->spec->id, kind_of_state[i->state]);
-    bool is_still_served = i->state == STATE_CRITICAL && instance_is_chosen(i);
+    bool is_still_served = i->state == STATE_CRITICAL && instance_is_served(i);
     if (is_starting(tracker, i) || is_still_served) {
         if (!is_raised(alert))
             return;
@@ -254,7 +254,7 @@ static enum tag_state judge_tag(const struct service *s, const char *tag)
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
         bool has_tag = spec_has_check_tag(i->spec, tag);
         bool is_drained = kind_of_state[i->state] == ALERT_REMOVED;
-        bool may_be_served = instance_grade(i) != GRADE_DOWN || instance_is_protected(i);
+        bool may_be_served = instance_grade(i) != GRADE_DOWN;
         if (has_tag && instance_is_healthy(i))
             return TAG_WORKING;
         if (has_tag && may_be_served)
@@ -386,7 +386,7 @@ static enum alert_kind reach_verdict(struct alert_tracker *tracker, const struct
         alert->has_removed_instance = is_lasting && (alert->has_removed_instance || o->is_removed_by_check);
         facts.has_failure |= alert->has_removed_instance;
     }
-    bool serves_only_critical = facts.n_healthy == 0 && service_served_count(o->service) > 0;
+    bool serves_only_critical = facts.n_healthy == 0 && o->service->n_chosen > 0;
     if (awaits_outage(tracker, o, "", serves_only_critical && !was_down))
         return ALERT_SERVICE_UP;
     enum service_verdict verdict = service_verdict(facts);

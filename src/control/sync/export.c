@@ -3,8 +3,8 @@
  * When an instance changes, its key in each format is queued and written at the end of the event loop iteration. A
  * process that becomes the writer scans the whole registry, one slice per iteration.
  *
- * Changed service options and protection mode can affect many instances, so they trigger another scan. Running out of
- * memory triggers a delayed scan; removing a key needs no memory. */
+ * Changed service options can affect many instances, so they trigger another scan. Running out of memory triggers
+ * a delayed scan; removing a key needs no memory. */
 #include "control/sync/export_private.h"
 
 #include <stdlib.h>

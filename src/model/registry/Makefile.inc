@@ -32,8 +32,6 @@ libregistry_a_SOURCES = \
 	src/model/registry/health/evidence.h \
 	src/model/registry/health/flap.c \
 	src/model/registry/health/flap.h \
-	src/model/registry/health/protection.c \
-	src/model/registry/health/protection.h \
 	src/model/registry/health/reason.c \
 	src/model/registry/health/results.c \
 	src/model/registry/health/results.h \

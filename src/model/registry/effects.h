@@ -21,14 +21,12 @@ enum change_kind {
     CHANGE_STATE,
     CHANGE_DEREGISTERED,
     CHANGE_EXPIRED,
-    CHANGE_REMOVED,            /* A check was critical for longer than its `remove=` option allows. */
-    CHANGE_CRASHED,            /* A client has deregistered the instance because its process crashed. */
-    CHANGE_POLICY,             /* The service's options or is_hidden changed. */
-    CHANGE_PROTECTION_STARTED, /* The service entered protection mode. */
-    CHANGE_PROTECTION_ENDED,   /* The service left protection mode. */
-    CHANGE_RESOLVED,           /* The host name has new addresses. Sets is_quiet and keeps the revision. */
-    CHANGE_TAGS,               /* The check tags have changed, and possibly the state as well. */
-    CHANGE_OVERRIDDEN,         /* An override of the weight or priority has changed. The spec is the same. */
+    CHANGE_REMOVED,    /* A check was critical for longer than its `remove=` option allows. */
+    CHANGE_CRASHED,    /* A client has deregistered the instance because its process crashed. */
+    CHANGE_POLICY,     /* The service's options or is_hidden changed. */
+    CHANGE_RESOLVED,   /* The host name has new addresses. Sets is_quiet and keeps the revision. */
+    CHANGE_TAGS,       /* The check tags have changed, and possibly the state as well. */
+    CHANGE_OVERRIDDEN, /* An override of the weight or priority has changed. The spec is the same. */
 };
 const char *change_kind_name(enum change_kind k); /* Returns a name such as "registered". */
 

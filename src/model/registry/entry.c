@@ -10,7 +10,6 @@
 #include "base/minmax.h"
 #include "base/must.h"
 #include "model/registry/health/checks.h"
-#include "model/registry/health/protection.h"
 #include "model/registry/names.h"
 #include "model/registry/private.h"
 
@@ -35,7 +34,6 @@ struct service_entry *service_find(const struct registry *r, const char *name)
 
 void service_free(struct service_entry *s)
 {
-    free(s->protection);
     spec_unref(s->check_owner);
     free(s);
 }
@@ -51,13 +49,6 @@ int service_create(struct registry *r, const char *name, struct service_entry **
     struct service_entry *s = calloc(1, sizeof(*s) + folded_offset + len + 1);
     if (s == NULL)
         return ERR_NOMEM;
-    if (r->defaults.protect_threshold > 0) {
-        int rc = protection_new(s, &s->protection);
-        if (rc != 0) {
-            free(s);
-            return rc;
-        }
-    }
     s->pub.name = memcpy(s->names, name, len + 1);
     s->pub.folded = memcpy(s->names + folded_offset, folded, len + 1);
     s->registry = r;
@@ -308,6 +299,19 @@ static void count_health(const struct entry *e, int change)
     service_count_grade(&e->pub, change);
 }
 
+/* Updates has_passed, is_failed and the service's n_failed after the instance's state or drains have changed. */
+static void count_failure(struct instance *i)
+{
+    if (finding_rules[instance_own_verdict(i).finding].grade != GRADE_DOWN)
+        i->has_passed = true;
+    else if (i->state == STATE_NONE || instance_own_state(i) == STATE_STARTING)
+        i->has_passed = false;
+    bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_HELD || i->state == STATE_LOST;
+    bool is_failed = has_failed && i->has_passed && !instance_is_drained(i);
+    i->service->n_failed += (uint32_t)is_failed - (uint32_t)i->is_failed;
+    i->is_failed = is_failed;
+}
+
 void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolved)
 {
     count_health(e, -1);
@@ -349,7 +353,7 @@ void entry_set_verdict(struct registry *r, struct entry *e, struct verdict verdi
     hosts_count(r, e->pub.service, e->pub.spec, old, -1);
     count_health(e, 1);
     service_choose(r, e->pub.service);
-    protection_count(e);
+    count_failure(&e->pub);
     if (!did_exist && service_exists(s))
         service_move_to_end(r, service_of(e));
 }

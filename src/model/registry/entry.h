@@ -39,7 +39,6 @@ struct service_entry {
     bool is_override_dirty : 1;
     bool is_answer_dirty : 1; /* The override of the answer mode has changed, which overrides_apply must report. */
     struct instance_spec *check_owner; /* The block that contains policy.check, or NULL. */
-    struct protection *protection;     /* Owned. NULL if policy.protect_threshold is 0. */
     struct account *account;           /* Of the first token that registered here, or NULL. */
     uint64_t old_ttl_until_ms;         /* Until then, caches may hold records with a longer, pre-reload TTL. */
     char names[];                      /* The original name, followed by the normalized name if it differs. */

@@ -25,7 +25,7 @@ enum instance_state {
     STATE_MAINTENANCE, /* The host is drained. This state is never stored. */
     /* Excluded from DNS by flap suppression. */
     STATE_HELD,
-    /* The lease has expired, but the instance is retained for protection mode or its delete has failed. */
+    /* The lease has expired, but the store still has the instance. Only a renewal or a registration revives it. */
     STATE_LOST,
 };
 extern const char *const instance_state_names[];        /* Indexed by the enum, and terminated by NULL. */
@@ -91,13 +91,11 @@ enum on_empty { ON_EMPTY_NODATA, ON_EMPTY_NXDOMAIN, ON_EMPTY_ALL };
 
 struct service_policy {
     uint32_t ttl_s;
-    uint16_t max_answers;       /* Addresses per response, or 0 for the default of the answer mode. */
-    uint16_t protect_threshold; /* Protection mode starts below this percentage of healthy instances; 0 disables it. */
-    uint16_t min_instances;     /* Fewer healthy instances raise an alert. */
+    uint16_t max_answers;   /* Addresses per response, or 0 for the default of the answer mode. */
+    uint16_t min_instances; /* Fewer healthy instances raise an alert. */
     enum answer_mode answer;
     enum answer_order order;
     enum on_empty on_empty;
-    uint32_t protect_time_ms;       /* Time limit for protection mode and for retaining expired instances. */
     uint64_t virtual_hash;          /* Of the virtual addresses, so that their change counts as one of the policy. */
     const struct check_spec *check; /* Default check for instances that define none, or NULL. */
     /* Clusters to query in order if no local instance is available, as forward_route.number. A 0 ends the list. */
@@ -208,6 +206,11 @@ static inline enum grade instance_grade(const struct instance *i)
         return GRADE_DOWN;
     return finding_rules[i->finding].grade;
 }
+/* Returns whether the instance or its host has a drain of any kind. */
+static inline bool instance_is_drained(const struct instance *i)
+{
+    return i->drains != 0 || i->is_host_drained;
+}
 /* Returns the reason for which the instance's host is drained, which may be "", or NULL if it is not drained. */
 const char *instance_drain_reason(const struct instance *i);
 /* Returns the weight that an operator's override gives the instance, or `registered` if there is none. */
@@ -242,7 +245,7 @@ struct service {
     struct list ordered;                        /* Registered instances, in order of first registration. */
     uint32_t n_registered, n_healthy, n_chosen; /* See served.h. */
     uint32_t by_state[STATE_LOST + 1];          /* Number of registered instances in each state. */
-    uint32_t n_failed;                          /* Number of instances with is_failed set, for protection mode. */
+    uint32_t n_failed;                          /* Number of instances with is_failed set. */
     uint32_t n_silent;                          /* Passing or warning instances whose clients are silent. */
     struct name_tally tally;                    /* Of the service's own name. */
     uint32_t n_at_up_priority; /* Instances that are up at tally.up_priority; 0 if that is out of date. */
@@ -250,7 +253,6 @@ struct service {
     struct service_policy policy;
     bool is_configured;     /* Has a [service NAME] section, so it exists even without instances. */
     bool is_hidden;         /* Not in DNS, because the name contains a dot or a zone file defines it. */
-    bool is_protected;      /* In protection mode, which also serves failed instances. */
     uint32_t check_changes; /* Increases when the status or output of a check changes, even without a revision. */
     uint64_t revision;      /* Revision of the latest change to any of its instances. */
     void *publish;          /* Private to the publisher. */
@@ -266,24 +268,18 @@ static inline bool instance_keeps_drain(const struct instance *i)
     bool has_plain_drain = (i->drains & DRAIN_PLAIN) != 0 && i->state != STATE_LOST;
     return has_plain_drain && attribute_count(i->spec, ATTRIBUTE_HOLDER) > 0;
 }
-/* Returns whether lease expiry leaves the instance in STATE_LOST, for protection mode, instead of removing it. */
-static inline bool instance_is_retained(const struct instance *i)
-{
-    bool is_drained = i->drains != 0 || i->is_host_drained;
-    return i->service->policy.protect_threshold > 0 && i->has_passed && !is_drained;
-}
-/* Returns when the instance is removed unless renewed: lease expiry plus any retention, or UINT64_MAX for never. */
+/* Returns when the instance is removed unless it is renewed, or UINT64_MAX for never. */
 static inline uint64_t instance_end_ms(const struct instance *i)
 {
+    if (i->state == STATE_LOST && i->spec->lease_ms == 0) /* A store of 1.x can have one, and no lease would end it. */
+        return 0;
     if (i->deadline_ms == UINT64_MAX)
         return UINT64_MAX;
     if (instance_keeps_drain(i))
         return i->deadline_ms + SILENCE_MAX_S * 1000;
-    return i->deadline_ms + (instance_is_retained(i) ? i->service->policy.protect_time_ms : 0);
+    return i->deadline_ms;
 }
 /* Returns when the instance's flap suppression or lost state times out, or UINT64_MAX if it has no such timeout. */
 uint64_t instance_state_end_ms(const struct instance *i);
-/* Returns when the service's protection mode times out, or UINT64_MAX if it is not active. */
-uint64_t service_protection_end_ms(const struct service *s);
 
 #endif

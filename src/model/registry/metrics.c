@@ -11,6 +11,12 @@ static void emit_revision(const void *registry, struct metric_sink *sink)
     metric_field(sink, "", "%" PRIu64, registry_revision(registry));
 }
 
+static void emit_zero(const void *registry, struct metric_sink *sink)
+{
+    metric_field(sink, "", "0");
+    metric_sample(sink, 0, NULL);
+}
+
 static void emit_states(const void *registry, struct metric_sink *sink)
 {
     const struct registry *r = registry;
@@ -85,10 +91,10 @@ static const struct metric rows[] = {
     {"store_failures_total", "rollcall_store_failures_total", "Failed store writes.", AT(counts.store_failures)},
     {"flap_suppressions_total", "rollcall_flap_suppressions_total", "Times a flapping instance was suppressed.",
      AT(counts.suppressions)},
-    {"services_protected", "rollcall_services_protected",
-     "Services in protection mode, which serves unhealthy instances.", AT(counts.protections)},
-    {"protections_total", NULL, "Times a service entered protection mode.", AT(counts.protections_started)},
-    {"quiet_changes_total", NULL, "Changes that WATCH omits: options, zones, protection mode, resolved addresses.",
+    {"services_protected", "rollcall_services_protected", "Always 0. It remains for programs that read it.",
+     .emit = emit_zero},
+    {"protections_total", NULL, "Always 0. It remains for programs that read it.", .emit = emit_zero},
+    {"quiet_changes_total", NULL, "Changes that WATCH omits: options, zones, resolved addresses.",
      AT(counts.quiet_changes)},
     {"token<n>", "rollcall_token_stored_bytes",
      "Estimated memory of a token's instances, and in INFO its quotas and refusals.", .emit = emit_usage},

@@ -17,7 +17,6 @@
 #include "model/registry/health/check_tags.h"
 #include "model/registry/health/checks.h"
 #include "model/registry/health/evidence.h"
-#include "model/registry/health/protection.h"
 #include "model/registry/lease/timer.h"
 #include "model/registry/names.h"
 #include "model/registry/private.h"
@@ -60,11 +59,6 @@ static bool is_same_check(const struct instance_spec *block, const struct check_
     return strcmp(block->more->checks[0].text, spec->text) == 0;
 }
 
-static bool is_same_protection(const struct service_policy *a, const struct service_policy *b)
-{
-    return a->protect_threshold == b->protect_threshold && a->protect_time_ms == b->protect_time_ms;
-}
-
 static bool is_same_policy(const struct service_policy *a, const struct service_policy *b)
 {
     bool has_same_records = a->ttl_s == b->ttl_s && a->answer == b->answer;
@@ -72,7 +66,7 @@ static bool is_same_policy(const struct service_policy *a, const struct service_
     bool has_same_fallback = a->on_empty == b->on_empty && memcmp(a->failover, b->failover, sizeof(a->failover)) == 0;
     if (!has_same_records || !has_same_selection || !has_same_fallback)
         return false;
-    return a->min_instances == b->min_instances && a->virtual_hash == b->virtual_hash && is_same_protection(a, b);
+    return a->min_instances == b->min_instances && a->virtual_hash == b->virtual_hash;
 }
 
 /* ── planning a reload ── */
@@ -85,7 +79,6 @@ struct policy_plan {
     struct instance_spec *check;     /* If is_check_new, a reference to the new default check, or NULL. */
     struct instance_checks **states; /* If is_check_new, state for each instance that uses the default check. */
     size_t n_states;
-    struct protection *protection; /* Allocated if the reload enables protection mode, otherwise NULL. */
 };
 
 struct reload {
@@ -164,11 +157,6 @@ static int plan_service(struct reload *plan, struct service_entry *s, const stru
     struct policy_plan *p = &plan->plans[plan->n++];
     *p = (struct policy_plan){.service = s, .policy = *policy, .is_configured = is_configured, .is_new = is_new};
     p->is_check_new = is_check_new;
-    if (policy->protect_threshold > 0 && s->protection == NULL) {
-        int rc = protection_new(s, &p->protection);
-        if (rc != 0)
-            return rc;
-    }
     if (!is_check_new || policy->check == NULL)
         return 0;
     int rc = check_block_new(policy->check, &p->check);
@@ -185,7 +173,6 @@ static void plan_free(struct registry *r, struct reload *plan)
         for (size_t j = 0; j < p->n_states; j++)
             free(p->states[j]);
         free(p->states);
-        free(p->protection);
         spec_unref(p->check);
         if (p->is_new)
             service_discard_if_unused(r, p->service);
@@ -286,24 +273,8 @@ static void replace_checks(struct registry *r, struct policy_plan *p, uint64_t n
     p->check = NULL;
 }
 
-/* Applies new protection settings, which may end protection mode, or start it if `is_threshold_new`. Rearms all
- * instance timers, because the retention of lost instances may change. */
-static void replace_protection(struct registry *r, struct policy_plan *p, bool is_threshold_new, uint64_t now_ms,
-                               struct effects *out)
-{
-    struct service_entry *s = p->service;
-    if (p->protection != NULL) {
-        s->protection = p->protection;
-        p->protection = NULL;
-    }
-    if (s->protection != NULL)
-        protection_configured(r, s, is_threshold_new, now_ms, out);
-    LIST_FOR_EACH (struct instance, instance, &s->pub.ordered, link)
-        entry_arm(r, entry_of(instance), now_ms);
-}
-
-/* Gives a service its planned policy, default check and protection settings, and reports CHANGE_POLICY if clients could
- * or can see it. A lowered TTL is remembered for the drain time. A service that is now unused is discarded. */
+/* Gives a service its planned policy and default check, and reports CHANGE_POLICY if clients could or can see it. A
+ * lowered TTL is remembered for the drain time. A service that is now unused is discarded. */
 static void apply_plan(struct registry *r, struct policy_plan *p, uint64_t now_ms, struct effects *out)
 {
     struct service_entry *s = p->service;
@@ -314,8 +285,6 @@ static void apply_plan(struct registry *r, struct policy_plan *p, uint64_t now_m
     }
     if (p->is_check_new)
         replace_checks(r, p, now_ms);
-    bool is_protection_new = !is_same_protection(&p->policy, &s->pub.policy) || p->protection != NULL;
-    bool is_threshold_new = p->policy.protect_threshold != s->pub.policy.protect_threshold;
     s->pub.policy = p->policy;
     s->pub.policy.check = check_of_block(s->check_owner);
     s->pub.is_configured = p->is_configured;
@@ -327,8 +296,6 @@ static void apply_plan(struct registry *r, struct policy_plan *p, uint64_t now_m
         struct registry_change *change = service_changed(r, s, CHANGE_POLICY, out);
         change->is_service_removed = !does_exist;
     }
-    if (is_protection_new)
-        replace_protection(r, p, is_threshold_new, now_ms, out);
     service_discard_if_unused(r, s);
 }
 
@@ -339,7 +306,7 @@ int registry_configure(struct registry *r, const struct registry_options *o, con
     registry_free_dead(r);
     int rc = plan_make(r, defaults, sections, n_sections, &plan);
     if (rc == 0)
-        rc = effects_reserve(out, 2 * plan.n, 0); /* for each service, its policy and its protection mode */
+        rc = effects_reserve(out, plan.n, 0);
     if (rc != 0) {
         plan_free(r, &plan);
         return rc;

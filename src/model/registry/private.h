@@ -22,7 +22,6 @@ struct registry {
     struct list order;                /* All services, in order of creation. */
     struct list cursors;              /* All open cursors. */
     struct wheel wheel;               /* Entry timers. */
-    struct wheel protections;         /* Timeouts of the services in protection mode. */
     struct accounts accounts;         /* What each token uses. */
     registry_verify_fn *verify;       /* May be NULL. */
     void *verify_arg;

@@ -6,7 +6,6 @@
 #include <stdlib.h>
 
 #include "base/array.h"
-#include "base/minmax.h"
 #include "base/must.h"
 #include "model/registry/cluster/proxy.h"
 #include "model/registry/cluster/replica.h"
@@ -44,7 +43,6 @@ int registry_new(const struct registry_options *o, const struct service_policy *
     list_init(&r->dead_entries);
     list_init(&r->dead_services);
     wheel_init(&r->wheel, now_ms);
-    wheel_init(&r->protections, now_ms);
     r->settings.seed = r->key;
     accounts_init(&r->accounts, r->key);
     int rc = 0;
@@ -140,7 +138,7 @@ static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms,
     case EVENT_STAND_IN:
         return stand_in_event(r, ev, now_ms, out);
     case EVENT_RESOLVED:
-        return resolved_event(r, ev, now_ms, out);
+        return resolved_event(r, ev, out);
     }
     must(!"an event type of the enum");
     return 0;
@@ -152,7 +150,7 @@ int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, s
     int rc = dispatch(r, ev, now_ms, out);
     bool has_changed_setting = first < out->n && out->items[first].type == EFFECT_SETTING;
     if (has_changed_setting && !r->has_gap) /* The core retries after ERR_NOMEM. */
-        (void)overrides_apply(r, out->items[first].u.setting.actor, now_ms, out);
+        (void)overrides_apply(r, out->items[first].u.setting.actor, out);
     return rc;
 }
 
@@ -162,9 +160,7 @@ uint64_t registry_next_ms(const struct registry *r)
 {
     if (r->is_paused)
         return UINT64_MAX;
-    uint64_t entries_ms = wheel_next_ms(&r->wheel);
-    uint64_t protections_ms = wheel_next_ms(&r->protections);
-    return MIN(entries_ms, protections_ms);
+    return wheel_next_ms(&r->wheel);
 }
 
 uint64_t registry_revision(const struct registry *r)
@@ -188,9 +184,8 @@ const char *instance_state_name(enum instance_state s)
 
 const char *change_kind_name(enum change_kind k)
 {
-    static const char *const names[] = {"registered", "replaced", "state",     "deregistered",       "expired",
-                                        "removed",    "crashed",  "policy",    "protection_started", "protection_ended",
-                                        "resolved",   "tags",     "overridden"};
+    static const char *const names[] = {"registered", "replaced", "state",    "deregistered", "expired",   "removed",
+                                        "crashed",    "policy",   "resolved", "tags",         "overridden"};
     must((size_t)k < ARRAY_LEN(names));
     return names[k];
 }

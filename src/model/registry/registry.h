@@ -13,8 +13,7 @@
  *
  * A write becomes visible only after it commits. Writes to one instance are queued and take effect in request order. A
  * failed commit changes nothing, and the reply is ERR_UNAVAILABLE. In standalone mode, lease expiry and health changes
- * apply even if the store fails: an expired instance is no longer served, except in protection mode (protection.c), and
- * its delete is retried every second.
+ * apply even if the store fails: an expired instance is no longer served, and its delete is retried every second.
  *
  * In a cluster (is_shared), the registry is one of several replicas; see docs/design/lease-protocol.md.
  * - One node owns each instance, tracks its lease and runs its checks. Other nodes proxy renewals to the owner
@@ -309,8 +308,7 @@ struct registry_counts {
     uint64_t services, instances, served;
     uint64_t by_state[STATE_LOST + 1];
     uint64_t registers, renews, deregisters, crashes, expiries, state_changes, store_failures, suppressions;
-    uint64_t protections, protections_started; /* Services now in protection mode, and activations since startup. */
-    uint64_t quiet_changes;                    /* Changes that can alter DNS responses, but have no revision. */
+    uint64_t quiet_changes; /* Changes that can alter DNS responses, but have no revision. */
 };
 void registry_count_quiet_change(struct registry *r); /* For a change of the static names. */
 void registry_counts(const struct registry *r, struct registry_counts *out);

@@ -14,7 +14,6 @@
 #include "model/registry/change.h"
 #include "model/registry/emit.h"
 #include "model/registry/entry.h"
-#include "model/registry/health/protection.h"
 #include "model/registry/override/apply.h"
 #include "model/registry/private.h"
 
@@ -63,7 +62,7 @@ static int find_or_create(struct registry *r, const struct entry *e, struct reso
     return 0;
 }
 
-int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+int resolved_event(struct registry *r, const struct event *ev, struct effects *out)
 {
     struct entry *e = entry_lookup(r, ev->service, ev->id, 0);
     struct resolved *x;
@@ -72,7 +71,7 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
         return 0; /* The instance was removed or replaced. */
     if (is_unresolved && e->pub.is_unresolved)
         return 0;
-    int rc = effects_reserve(out, 4, 0); /* two for override_refresh, this change, and protection mode */
+    int rc = effects_reserve(out, 2, 0); /* for override_refresh and this change */
     if (rc == 0)
         rc = find_or_create(r, e, &x);
     if (rc != 0)
@@ -81,13 +80,12 @@ int resolved_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     x->addresses = address_set_ref(ev->u.resolved);
     address_set_unref(old);
     entry_set_unresolved(r, e, is_unresolved);
-    (void)override_refresh(r, e, NULL, now_ms, out); /* Its effects are reserved. */
+    (void)override_refresh(r, e, NULL, out); /* Its effects are reserved. */
     struct registry_change *change = service_changed(r, service_of(e), CHANGE_RESOLVED, out);
     change->instance = &e->pub;
     change->old_spec = change->new_spec = e->pub.spec;
     change->old_state = change->new_state = e->pub.state;
     change->is_quiet = true;
-    protection_update(r, service_of(e), false, now_ms, out);
     return 0;
 }
 

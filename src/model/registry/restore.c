@@ -57,7 +57,10 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
     restore_health(r, e, rec, spec_check_tags(rec->spec, tags));
     overdue_restore(e, verdict_of(rec->state, rec->finding), now_ms);
     e->pub.deadline_ms = lease_end(r, e, now_ms);
-    entry_set_verdict(r, e, entry_desired_verdict(e, now_ms));
+    if (rec->state == STATE_LOST) /* The new lease only gives its client time to return. */
+        entry_set_verdict(r, e, plain_verdict(STATE_LOST));
+    else
+        entry_set_verdict(r, e, entry_desired_verdict(e, now_ms));
     change_add(r, out, e, CHANGE_REGISTERED, STATE_NONE)->old_spec = NULL;
     entry_arm(r, e, now_ms);
     return 0;

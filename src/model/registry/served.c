@@ -1,5 +1,5 @@
-/* DNS does not call these functions for a query. The publisher stores the grade and is_failed with each member, and a
- * name selects members by these flags, so that a new choice, protection mode and on_empty cost no pass over a service.
+/* DNS does not call these functions for a query. The publisher stores the grade with each member, and a name
+ * selects members by such flags, so that a new choice and on_empty cost no pass over a service.
  * A change of what instance_grade reads must therefore be counted and reported, as in entry_set_unresolved. */
 #include "model/registry/served.h"
 
@@ -11,7 +11,6 @@ const struct served_rule served_rules[N_SERVED_REASONS] = {
     [REASON_STANDBY] = {"standby", true, true, "standby, because another instance has a lower priority value"},
     [REASON_PASSING] = {"passing", true, true, "it is healthy"},
     [REASON_WARNING] = {"warning", true, true, "a check reports a warning"},
-    [REASON_PROTECTED] = {"protected", true, true, "it has failed, but protection mode serves it"},
     [REASON_DOUBTFUL] = {"doubtful", true, true, "it is doubtful, but too few other instances are up"},
     [REASON_LAST_RESORT] = {"last_resort", true, true, "it is a last resort, and the name has nothing better"},
     [REASON_ANY_STATE] = {"any_state", false, true, "the name includes it regardless of health"},
@@ -47,15 +46,13 @@ enum served_reason instance_own_reason(const struct instance *i)
     return REASON_CRITICAL;
 }
 
-/* Returns the reason for an instance that the name has chosen, or that protection mode serves. */
+/* Returns the reason for an instance that the name has chosen. */
 static enum served_reason reason_for_serving(const struct instance *i, struct served_name name)
 {
     if (name.is_hidden)
         return REASON_HIDDEN;
     if (name.is_outranked)
         return REASON_STANDBY;
-    if (instance_is_protected(i))
-        return REASON_PROTECTED;
     if (instance_grade(i) == GRADE_UP)
         return instance_own_reason(i);
     return instance_grade(i) == GRADE_DOUBTFUL ? REASON_DOUBTFUL : REASON_LAST_RESORT;
@@ -64,16 +61,14 @@ static enum served_reason reason_for_serving(const struct instance *i, struct se
 enum served_reason instance_reason(const struct instance *i, struct served_name name)
 {
     enum grade grade = instance_grade(i);
-    if (i->service->is_protected) /* That mode suspends the choice. */
-        name.choice = (struct name_choice){.worst = GRADE_LAST_RESORT};
-    if (grade == GRADE_UP || instance_is_protected(i) || name_has(name.choice, grade, instance_priority(i)))
+    if (grade == GRADE_UP || name_has(name.choice, grade, instance_priority(i)))
         return reason_for_serving(i, name);
     enum served_reason own = instance_is_healthy(i) ? REASON_SILENT : instance_own_reason(i);
     if (name.is_hidden || i->is_unresolved)
         return own;
     if (name.ignores_health)
         return REASON_ANY_STATE;
-    if (name.is_fallback)
+    if (name.is_fallback && !instance_is_withdrawn(i))
         return REASON_ON_EMPTY;
     return own;
 }

@@ -1,5 +1,5 @@
-/* Says whether a name has an instance, and why. It adds protection mode and the other options of a service to the
- * name's choice (grade/choice.h). Everything that shows or exports instances uses this result. */
+/* Says whether a name has an instance, and why. It adds the options of a service to the name's choice
+ * (grade/choice.h). Everything that shows or exports instances uses this result. */
 #ifndef MODEL_REGISTRY_SERVED_H
 #define MODEL_REGISTRY_SERVED_H
 
@@ -11,7 +11,6 @@ enum served_reason {
     REASON_STANDBY,
     REASON_PASSING,
     REASON_WARNING,
-    REASON_PROTECTED,
     REASON_DOUBTFUL,
     REASON_LAST_RESORT,
     REASON_ANY_STATE,
@@ -52,7 +51,7 @@ static inline struct served_name served_name_of(const struct service *s)
 
 /* Returns why one of the instance's names does or does not have it. */
 enum served_reason instance_reason(const struct instance *i, struct served_name name);
-/* Returns the reason that would apply without protection mode and without the rules of any name. */
+/* Returns the reason that would apply without the rules of any name. */
 enum served_reason instance_own_reason(const struct instance *i);
 
 /* Returns whether the instance is passing or warning, and has an address. service.n_healthy counts these. */
@@ -61,22 +60,16 @@ static inline bool instance_is_healthy(const struct instance *i)
     return instance_state_is_healthy(i->state) && !i->is_unresolved;
 }
 
-/* Returns whether the instance has failed, but protection mode serves it. */
-static inline bool instance_is_protected(const struct instance *i)
+/* Returns whether the instance is out of service whatever its health, so that even on_empty = all omits it. */
+static inline bool instance_is_withdrawn(const struct instance *i)
 {
-    return i->is_failed && i->service->is_protected;
+    return instance_is_drained(i) || i->state == STATE_LOST;
 }
 
-/* Returns whether the service's name has chosen the instance. Protection mode plays no part. */
-static inline bool instance_is_chosen(const struct instance *i)
-{
-    return name_has(name_choose(&i->service->tally), instance_grade(i), instance_priority(i));
-}
-
-/* Returns whether the service's name has chosen the instance, or protection mode serves it. */
+/* Returns whether the service's name has chosen the instance. */
 static inline bool instance_is_served(const struct instance *i)
 {
-    return served_rules[instance_reason(i, served_name_of(i->service))].is_served;
+    return name_has(name_choose(&i->service->tally), instance_grade(i), instance_priority(i));
 }
 
 /* Returns whether the service's name would choose the instance if it had this grade. */
@@ -88,12 +81,6 @@ static inline bool instance_would_be_chosen(const struct instance *i, enum grade
 /* Returns whether one of the instance's names would choose it if it had this grade. See registry_set_names. */
 bool instance_would_be_named(const struct instance *i, enum grade grade);
 
-/* Returns the number of the service's instances for which instance_is_served is true. */
-static inline uint32_t service_served_count(const struct service *s)
-{
-    return s->is_protected ? s->n_healthy + s->n_failed : s->n_chosen;
-}
-
 /* For the registry: counts the instance in the tally of its service. Call it with -1 before its grade or priority
  * changes, and with 1 afterwards. */
 void service_count_grade(const struct instance *i, int change);
@@ -102,7 +89,8 @@ void service_count_grade(const struct instance *i, int change);
 struct registry;
 void service_choose(struct registry *r, struct service *s);
 
-/* Returns whether a name of the service that has `n_served` served instances falls back on all the others. */
+/* Returns whether a name of the service that has `n_served` served instances falls back on all that are not
+ * withdrawn. */
 static inline bool service_falls_back(const struct service *s, uint32_t n_served)
 {
     return n_served == 0 && s->policy.on_empty == ON_EMPTY_ALL;

@@ -158,7 +158,7 @@ struct store_op {
     uint64_t base;
     struct owner *owner;   /* Lease owner to write (NULL for this node), or the target of STORE_PROXY. */
     uint8_t reason;        /* For STORE_DELETE: the enum change_kind for the changelogs of other nodes. */
-    bool has_passed;       /* New instance->has_passed, replicated so that nodes agree on protection mode. */
+    bool has_passed;       /* New instance->has_passed, replicated so that nodes agree on it. */
     bool prefers_takeover; /* For STORE_PROXY: fail with ERR_MOVED if this node could take ownership instead. */
     bool is_disguised;     /* Older nodes, which know no grades, are to read the opposite of its health. */
     bool has_lost_address; /* See instance_has_lost_address. */

@@ -1,6 +1,6 @@
 /* Decides which members a registered name has in its records. A service, tag or named port has its served members, or
- * all of them if none is served and on_empty says so. A peers name has all of them. An instance name has its instance,
- * and a PTR name the instances at its address, whatever their state.
+ * those that on_empty adds if none is served. A peers name has all members. An instance name has its instance, and a
+ * PTR name the instances at its address, whatever their state.
  *
  *     region.h   which region's members the client receives, and under which addresses
  *     policy.h   how priorities, weights and max_answers apply to addresses
@@ -151,17 +151,14 @@ static void add_served_set(struct rrset_builder *b, const struct answer_node *no
         balance_addresses(b, set, region);
 }
 
-/* Adds an EDE (RFC 8914) that explains an empty answer, or one with last resorts or from on_empty or protection. */
-static void add_ede(struct template_source *s, const struct member_list *list, uint32_t n_usable)
+/* Adds an EDE (RFC 8914) that explains an empty answer, or one with last resorts or from on_empty. */
+static void add_ede(struct template_source *s, const struct member_list *list)
 {
     bool is_starting = list->n > 0 && list->n_starting == list->n;
     char *text = (char *)s->ede + EDE_FIXED;
     size_t cap = sizeof(s->ede) - EDE_FIXED;
     int len;
-    if (n_usable > 0)
-        len = snprintf(text, cap, "protection mode: %u registered, %u passing, %u served", list->n,
-                       list->tally.n[GRADE_UP], n_usable);
-    else if (!member_list_is_empty(list))
+    if (!member_list_is_empty(list))
         len = snprintf(text, cap, "last resort: %u registered, 0 passing, %u served", list->n,
                        list->tally.n[GRADE_LAST_RESORT]);
     else if (is_starting)
@@ -179,7 +176,7 @@ static bool is_denied(const struct member_list *list, const struct answer_node *
 }
 
 /* Fills the template source for a service, tag or named port: the RRset of the served members in the selected region,
- * an EDE if none is served or protection mode applies, and the flags for failover and NXDOMAIN. */
+ * an EDE if none is usable, and the flags for failover and NXDOMAIN. */
 static void fill_service(struct rrset_builder *b, const struct selection *sel, bool is_tcp,
                          struct records_extent *extent)
 {
@@ -194,11 +191,8 @@ static void fill_service(struct rrset_builder *b, const struct selection *sel, b
     s->has_records = s->n_rrs > 0 || region_has_address(&b->view, region, MEMBER_ANY_FAMILY);
 
     uint32_t n_usable = member_list_count_usable(list);
-    bool is_protected = list->protection_end_ms != 0 && n_usable > list->tally.n[GRADE_UP];
-    if (n_usable == 0 || is_protected)
-        add_ede(s, list, n_usable);
-    if (is_protected)
-        template_source_limit_expiry(s, list->protection_end_ms);
+    if (n_usable == 0)
+        add_ede(s, list);
     s->is_failing_over = n_usable == 0 && list->failover[0] != 0;
     s->is_nxdomain = is_denied(list, sel->node);
 }

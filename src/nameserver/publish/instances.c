@@ -12,14 +12,6 @@
 
 /* ── members ── */
 
-/* Returns when the instance's records expire without a renewal (lease clock). */
-static uint64_t expiry_of(const struct instance *i)
-{
-    if (i->state == STATE_LOST || instance_keeps_drain(i))
-        return instance_end_ms(i);
-    return i->deadline_ms;
-}
-
 /* Returns true if the instance's published member exists and still has its spec, order, priority and `extra` values.
  * `extra` is NULL if the member should have none. */
 static bool has_current_member(const struct instance *i, const struct member_extra *extra)
@@ -52,7 +44,7 @@ static struct member *member_for(const struct publisher *p, struct pub_name *hea
     if (m == NULL)
         return NULL;
     m->instance = i;
-    atomic_init(&m->expiry_ms, expiry_of(i));
+    atomic_init(&m->expiry_ms, instance_end_ms(i));
     m->spec = spec_ref(i->spec);
     m->service = &head->shared;
     m->order = i->order;
@@ -101,9 +93,9 @@ static unsigned family_flags(const struct member *m)
 
 static unsigned health_flag(const struct instance *i)
 {
-    if (instance_grade(i) != GRADE_DOWN)
-        return 1U << instance_grade(i);
-    return i->is_failed ? MEMBER_FAILED : MEMBER_OTHER;
+    if (instance_grade(i) == GRADE_DOWN && instance_is_withdrawn(i))
+        return MEMBER_WITHDRAWN;
+    return 1U << instance_grade(i);
 }
 
 /* Returns the slot for the current state of an instance that has a member. */
@@ -113,6 +105,8 @@ static member_slot slot_for(const struct publisher *p, const struct instance *i)
     member_slot slot = member_slot_new(m, (uint8_t)(health_flag(i) | family_flags(m)), 0);
     if (i->has_passed)
         slot |= MEMBER_EXPECTED;
+    if (i->is_failed)
+        slot |= MEMBER_FAILED;
     if (i->state == STATE_STARTING)
         slot |= MEMBER_STARTING;
     return pub_slot_with_region(p->regions, slot);
@@ -401,7 +395,7 @@ void pub_instance_remove(struct publisher *p, struct instance *i)
 void pub_instance_renewed(struct publisher *p, const struct instance *i)
 {
     struct member *m = i->publish;
-    uint64_t expiry_ms = expiry_of(i);
+    uint64_t expiry_ms = instance_end_ms(i);
     bool is_shortened = expiry_ms < member_expiry_ms(m);
     atomic_store_explicit(&m->expiry_ms, expiry_ms, memory_order_relaxed);
     if (!is_shortened)

@@ -12,7 +12,7 @@ struct served_name pub_served_name(const struct member_list *list, const struct 
         return served_name_of(s);
     const struct name_tally tally = member_list_tally(list);
     const struct name_choice choice = name_choose(&tally);
-    uint32_t n_served = tally.n[choice.worst] + (s->is_protected ? list->n_failed : 0);
+    uint32_t n_served = tally.n[choice.worst];
     return (struct served_name){.choice = choice, .is_fallback = service_falls_back(s, n_served)};
 }
 
@@ -20,9 +20,7 @@ struct member_selection pub_served_members(const struct member_list *list, const
 {
     const struct served_name name = pub_served_name(list, s);
     if (name.is_fallback)
-        return EVERY_MEMBER;
-    if (s->is_protected)
-        return (struct member_selection){.states = MEMBER_ANY_STATE & ~MEMBER_OTHER};
+        return (struct member_selection){.states = MEMBER_ANY_STATE & ~MEMBER_WITHDRAWN};
     uint8_t up_to_worst = (uint8_t)((2U << name.choice.worst) - 1);
     return (struct member_selection){.states = up_to_worst, .min_priority = name.choice.min_priority};
 }

@@ -177,7 +177,6 @@ static void set_policy(struct member_list *list, const struct service *s)
     list->order = policy->order;
     list->is_hidden = s->is_hidden;
     list->served = pub_served_members(list, s);
-    list->protection_end_ms = s->is_protected ? service_protection_end_ms(s) : 0;
 }
 
 /* Returns the member of the instance whose ID equals the label of a tag, or NULL. */

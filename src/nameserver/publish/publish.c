@@ -95,21 +95,18 @@ static void effect_instance(struct publisher *p, struct pub_name *head, const st
         request_sync(p, head);
 }
 
-/* Handles a service-level change: creation, a new policy, shadowing by a static name, or protection mode. Queues the
- * service's names to be published again. */
-static void effect_service(struct publisher *p, struct pub_name *head, const struct registry_change *x)
+/* Handles a service-level change: creation, a new policy, or shadowing by a static name. Queues the service's names
+ * to be published again. */
+static void effect_service(struct publisher *p, struct pub_name *head)
 {
     const struct member_list *list = name_list(&head->shared);
-    bool is_policy = x->kind == CHANGE_POLICY;
     bool has_same_visibility = list != NULL && list->is_hidden == head->service->is_hidden;
     /* A reload may change the policy of every service, so that alone is published in the background. */
-    if (!is_policy || !has_same_visibility)
+    if (!has_same_visibility)
         pub_service_mark_dirty(p, head);
     pub_name_defer(p, head);
     LIST_FOR_EACH (struct pub_name, n, &head->link, link)
         pub_name_defer(p, n);
-    if (is_policy && head->service->by_state[STATE_LOST] > 0) /* The expiry of lost instances depends on the policy. */
-        request_sync(p, head);
 }
 
 /* Applies a change of an instance or a service. If the service leaves the registry with it, records whether it failed
@@ -125,7 +122,7 @@ static void effect_change(struct publisher *p, const struct registry_change *x)
     if (x->instance != NULL)
         effect_instance(p, head, x);
     else
-        effect_service(p, head, x);
+        effect_service(p, head);
     if (x->is_service_removed) {
         pub_failed_update(p, head->shared.label, x->kind);
         service->publish = NULL;

@@ -155,8 +155,7 @@ static bool search_instance(struct search *s, const struct instance *i)
 {
     const struct instance_spec *spec = i->spec;
     limit_ttl(s, i->service->policy.ttl_s);
-    bool may_expire = spec->lease_ms != 0 || i->service->is_protected;
-    if (may_expire) /* A renewal is no event, so the time that is left cannot be tracked. */
+    if (spec->lease_ms != 0) /* A renewal is no event, so the time that is left cannot be tracked. */
         limit_ttl(s, 0);
     if (spec->has_host) {
         const struct dns_name name = parse_host(spec->more->host);
@@ -175,14 +174,15 @@ static bool search_instance(struct search *s, const struct instance *i)
 /* Which of a name's instances its responses have. */
 struct instance_filter {
     struct served_name name;
-    bool has_any_state, has_standby;
+    uint8_t extra_states; /* The member_flag states that count even if the instance is not served. */
+    bool has_standby;
 };
 
 /* Returns true if the slot's instance is served, or would be if its host name had an address. */
 static bool is_in_service(member_slot slot, struct served_name name)
 {
     bool has_address = (slot_flags(slot) & MEMBER_ANY_FAMILY) != 0;
-    if (has_address && (slot_flags(slot) & MEMBER_OTHER) != 0) /* Saves reading the instance. */
+    if (has_address && slot_grade(slot) == GRADE_DOWN) /* Saves reading the instance. */
         return false;
     const struct instance *i = slot_member(slot)->instance;
     if (i->is_unresolved && instance_state_is_healthy(i->state))
@@ -202,7 +202,8 @@ static bool search_list(struct search *s, const struct member_list *list, struct
             fail_at_limit(s, TOO_MANY);
             break;
         }
-        if (!filter.has_any_state && !is_in_service(slot, filter.name))
+        bool is_extra = (slot_flags(slot) & filter.extra_states) != 0;
+        if (!is_extra && !is_in_service(slot, filter.name))
             continue;
         const struct member *m = slot_member(slot);
         if (!has_address)
@@ -231,13 +232,13 @@ static bool search_members(struct search *s, const struct answer_node *node)
 
     struct instance_filter filter = {
         .name = pub_served_name(list, service),
-        .has_any_state = node_has_role(node, NODE_PEERS),
+        .extra_states = node_has_role(node, NODE_PEERS) ? MEMBER_ANY_STATE : 0,
         .has_standby = node_has_role(node, NODE_COMPLETE) || !policy_omits_standby(service_answer_mode(service)),
     };
     if (search_list(s, list, filter))
         return true;
     if (service_falls_back(service, 0)) {
-        filter.has_any_state = true;
+        filter.extra_states = MEMBER_ANY_STATE & ~MEMBER_WITHDRAWN;
         if (search_list(s, list, filter))
             return true;
     }

@@ -121,7 +121,7 @@ struct config {
         uint8_t ns_v4[CONFIG_LIST_MAX][4], ns_v6[CONFIG_LIST_MAX][16];
         size_t n_ns_v4, n_ns_v6;
         uint32_t ttl_min_s, negative_ttl_s;
-        /* Default policy of all services: ttl, max_answers, answer, order, on_empty, protect_* and failover. */
+        /* Default policy of all services: ttl, max_answers, answer, order, on_empty and failover. */
         struct service_policy policy;
         struct config_clusters failover;
         enum { CONFIG_RA_AUTO, CONFIG_RA_ALWAYS } ra;

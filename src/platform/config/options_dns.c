@@ -14,6 +14,8 @@
 static const char *const order_words[] = {"rotate", "random", "fixed", NULL};
 static const char *const on_empty_words[] = {"nodata", "nxdomain", "all", NULL};
 static const char *const ra_words[] = {"auto", "always", NULL};
+static const char protection_replacement[] =
+    "Grades bridge a mass failure of checks for 30 s; to fill an empty name after that, set on_empty = all.";
 
 /* Rejects a domain that is listed twice or lies below another one, ignoring case. */
 static int verify_domains(const struct ini_section *s, const struct config *c, struct err *e)
@@ -171,7 +173,7 @@ static const struct option dns_options[] = {
     {"dns", "on_empty", &option_choice, AT(dns.policy.on_empty), .value = "nodata", .words = on_empty_words,
      .sharing = OPTION_SHARED,
      .help = "Response for a service that serves no instance: nodata (NOERROR without records), nxdomain, or all "
-             "(every registered instance, regardless of its state). "
+             "(every instance that is not drained or lost, regardless of its health). "
              "While a service or tag has instances, nxdomain applies only to its SRV aliases and named ports, because "
              "its peers name exists below it. "
              "Clusters listed in the failover option are tried first."},
@@ -181,19 +183,8 @@ static const struct option dns_options[] = {
              "section. The client receives the first response that contains an instance, with its TTL capped at the "
              "ttl option. When set in [dns], failover also covers services that are unknown to this cluster. It "
              "applies only to DNS, not to the PICK command or the HTTP API. If empty, failover is disabled."},
-    {"dns", "protect_threshold", &option_count16, AT(dns.policy.protect_threshold), .value = "0", .max = 100,
-     .sharing = OPTION_SHARED,
-     .help =
-         "Percentage of healthy instances below which a service enters protection mode. In this mode, DNS responses "
-         "also include the failed instances, because a mass failure is more likely to be a network problem. An "
-         "instance counts as failed if it was healthy and then failed its checks or its lease expired. Deregistered, "
-         "draining and never healthy instances are neither counted nor served. If this option is set, an instance "
-         "whose lease expires is retained in the state lost for protect_time. 0 disables protection mode."},
-    {"dns", "protect_time", &option_duration, AT(dns.policy.protect_time_ms), .value = "10m", .min = SECOND, .max = DAY,
-     .sharing = OPTION_SHARED,
-     .help = "Maximum time for which a service stays in protection mode (see protect_threshold), and the time for "
-             "which an instance with an expired lease is retained in the state lost. The time limit is reset once the "
-             "service has been above protect_threshold for this long."},
+    {"dns", "protect_threshold", &option_removed, .sharing = OPTION_SHARED, .help = protection_replacement},
+    {"dns", "protect_time", &option_removed, .sharing = OPTION_SHARED, .help = protection_replacement},
     {"dns", "ra", &option_choice, AT(dns.ra), .value = "auto", .words = ra_words,
      .help = "When to set the RA (recursion available) flag in responses. With auto, it is set for clients that may "
              "use forwarding. With always, it is set for all clients, "
@@ -251,8 +242,8 @@ static const struct option dns_options[] = {
 
 const struct config_section dns_section = {
     "dns", OPTIONS(dns_options), .finish = dns_finish,
-    .help = "Settings of the authoritative DNS server. The options ttl, max_answers, answer, order, on_empty, "
-            "failover, protect_threshold and protect_time are defaults that a [service NAME] section can override."};
+    .help = "Settings of the authoritative DNS server. The options ttl, max_answers, answer, order, on_empty and "
+            "failover are defaults that a [service NAME] section can override."};
 
 /* Adds a [service NAME] section to c->services, with the defaults from [dns], before its options are parsed. */
 static int service_init(const struct ini_section *s, struct config *c, struct err *e)
@@ -306,14 +297,8 @@ static const struct option service_options[] = {
     {"service", "failover", &option_clusters, SERVICE_AT(failover), .sharing = OPTION_SHARED,
      .help = "Domains of other clusters to query when this service has no healthy instance. An empty value disables "
              "failover for this service. Overrides [dns] failover."},
-    {"service", "protect_threshold", &option_count16, SERVICE_AT(policy.protect_threshold), .sample = "50", .max = 100,
-     .sharing = OPTION_SHARED,
-     .help = "Percentage of healthy instances below which this service's failed instances are also served (protection "
-             "mode). 0 disables protection mode. Overrides [dns] protect_threshold."},
-    {"service", "protect_time", &option_duration, SERVICE_AT(policy.protect_time_ms), .sample = "10m", .min = SECOND,
-     .max = DAY, .sharing = OPTION_SHARED,
-     .help = "Maximum time for which this service's failed instances are served in protection mode. "
-             "Overrides [dns] protect_time."},
+    {"service", "protect_threshold", &option_removed, .sharing = OPTION_SHARED, .help = protection_replacement},
+    {"service", "protect_time", &option_removed, .sharing = OPTION_SHARED, .help = protection_replacement},
     {"service", "min_instances", &option_count16, SERVICE_AT(policy.min_instances), .sample = "2", .max = 65535,
      .is_after_1_0 = true, .sharing = OPTION_SHARED,
      .help = "Raise an alert if this service has fewer healthy instances for 60 s, even after a clean stop or a drain, "

@@ -232,7 +232,7 @@ void script_step(struct registry_fixture *w, const struct event *ev)
     int rc = w->injects_oom ? step_with_oom(w, ev) : registry_step(w->registry, ev, w->now_ms, &w->effects);
     must(rc == 0);
     script_flush_effects(w);
-    rc = overrides_apply(w->registry, NULL, w->now_ms, &w->effects); /* as the core does in each iteration */
+    rc = overrides_apply(w->registry, NULL, &w->effects); /* as the core does in each iteration */
     must(rc == 0);
     script_flush_effects(w);
 }
@@ -476,16 +476,12 @@ static void do_section(struct registry_fixture *w, const struct words *a)
 {
     size_t i = section_find(w, a->at[1]);
     const char *ttl = script_option(a, "ttl", 0), *check = script_option(a, "check", 0);
-    const char *protect = script_option(a, "protect", 0), *time = script_option(a, "time", 0);
     must(i < REGISTRY_FIXTURE_SECTIONS);
     w->n_sections += i == w->n_sections;
     snprintf(w->section_names[i], sizeof(w->section_names[i]), "%s", a->at[1]);
     w->sections[i] = (struct service_section){.name = w->section_names[i], .policy = w->policy};
     if (ttl != NULL)
         w->sections[i].policy.ttl_s = (uint32_t)script_number(ttl);
-    w->sections[i].policy.protect_threshold = (uint16_t)script_number(protect);
-    if (time != NULL)
-        w->sections[i].policy.protect_time_ms = (uint32_t)script_ms(time);
     if (check != NULL) {
         int rc = check_spec_parse(check, w->section_strings[i], &w->section_checks[i], NULL);
         must(rc == 0);
@@ -713,9 +709,6 @@ void registry_fixture_dump(const struct registry_fixture *w, struct buf *out)
         buf_printf(out, "             %s: %u registered, %u served, %u starting%s%s", s->name, s->n_registered,
                    s->n_healthy, s->by_state[STATE_STARTING], s->is_configured ? ", configured" : "",
                    s->is_hidden ? ", hidden" : "");
-        if (s->is_protected)
-            buf_printf(out, ", %u failed, guarded until %" PRIu64 ".%03" PRIu64, s->n_failed,
-                       service_protection_end_ms(s) / 1000, service_protection_end_ms(s) % 1000);
         buf_puts(out, "\n");
         for (struct list *at = s->ordered.next; at != &s->ordered; at = at->next)
             dump_instance(CONTAINER_OF(at, struct instance, link),

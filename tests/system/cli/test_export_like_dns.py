@@ -227,8 +227,7 @@ def test_watch_follows_the_nodes(cluster):
 
 def random_section(service):
     return (f"[service {service}]\nanswer = {random.choice(['auto', 'auto', 'all', 'one', 'balanced'])}\n"
-            f"on_empty = {random.choice(['nodata', 'nxdomain', 'all', 'all'])}\n"
-            f"protect_threshold = {random.choice([0, 0, 90])}\n")
+            f"on_empty = {random.choice(['nodata', 'nxdomain', 'all', 'all'])}\n")
 
 
 def random_address(earlier_services):

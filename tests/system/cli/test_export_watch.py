@@ -182,21 +182,6 @@ def test_unresponsive_server_is_detected(server):
         assert p.terminate() == 0
 
 
-def test_end_of_protection_mode_updates_the_file(server):
-    s = server(config="[service web]\nprotect_threshold = 50\nprotect_time = 1s\n")
-    path = s.path("hosts")
-    s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0, "CHECK", "ttl 1h")
-    s.call("REPORT", "web", "10-0-0-1-80", "PASSING")
-    with export(s, path, "--format", "hosts", "--timeout", "300ms", "--min-instances", "0") as p:
-        p.wait_line("wrote")
-        s.call("REPORT", "web", "10-0-0-1-80", "CRITICAL")
-        s.wait_log("event=protection_started")
-        assert "10.0.0.1" in read(path) or "event=protection_ended" in s.log()
-        s.wait_log("event=protection_ended")  # this changes no instance
-        wait_until(lambda: "10.0.0.1" not in read(path))
-        assert p.terminate() == 0
-
-
 def test_service_added_by_reload_updates_the_file(server):
     s = server(config="[service web]\n")
     path = s.path("nginx.conf")

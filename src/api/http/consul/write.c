@@ -52,15 +52,11 @@ enum http_outcome consul_list(struct http_call *call, uint64_t index, const stru
     return http_list(call, kind);
 }
 
-/* Protection mode starts with a new revision but can end without one, so it lowers the index by one while it lasts. */
 uint64_t consul_index(const struct http_server *s, const struct service *service)
 {
     if (service == NULL || service->revision == 0)
         return http_index(s, s->removal_revision);
-    uint64_t index = http_index(s, service->revision);
-    if (service->is_protected)
-        index--;
-    return index;
+    return http_index(s, service->revision);
 }
 
 /* There are no network coordinates, so ?near distinguishes only the named node, whose instances the first pass lists,

@@ -279,7 +279,7 @@ static bool has_duplicates(const struct http_call *call, const json_t *names)
     return false;
 }
 
-/* Computes version_info: a hash of the requested names and of each service's revision and protection mode. */
+/* Computes version_info: a hash of the requested names and of each service's revision. */
 static uint64_t version_of(const struct http_call *call, const json_t *names)
 {
     uint64_t version = HASH_C1;
@@ -288,7 +288,7 @@ static uint64_t version_of(const struct http_call *call, const json_t *names)
         const struct service *s = find_readable(call, name);
         version = hash_text(name, version);
         if (s != NULL)
-            version = hash_mix(version ^ s->revision, HASH_C2 ^ s->is_protected);
+            version = hash_mix(version ^ s->revision, HASH_C2);
     }
     return version;
 }

@@ -5,7 +5,6 @@
  *     live         the client is up to date with this revision
  *     change       a change with its old and new state; the event ID is the revision to resume from
  *     override     an override or a host drain was set or removed; it also has an event ID
- *     protection   a service entered or left protection mode, which changes the served instances; no revision
  *
  * An idle stream wakes only when its service changes or a keepalive comment is due for the client and any proxies.
  * A snapshot is sent at the start, and again whenever the change log has dropped a change that the client needs. */
@@ -24,9 +23,7 @@ struct sse_stream {
     struct http_stream stream;
     struct http_call *call;
     struct change_cursor changes;
-    uint64_t protection_seq; /* sequence number of the next protection mode event to write */
     uint32_t keepalive_ms;
-    bool was_protected; /* the result of is_own_service_protected at `protection_seq` */
 };
 
 /* ── events ── */
@@ -97,66 +94,7 @@ static void write_live(void *output, uint64_t revision)
     write_marker(output, "live", revision);
 }
 
-/* Writes an event with the service's current protection mode and instance counts. The service may no longer exist. */
-static void write_protection(struct sse_output *o, const char *service)
-{
-    const struct service *s = registry_service(o->context.registry, service);
-    struct writer w = begin_event(o, "protection");
-    writer_open_map(&w, NULL);
-    writer_text(&w, "service", service);
-    writer_bool(&w, "protected", s != NULL && s->is_protected);
-    render_count_fields(&w, s);
-    writer_close_map(&w);
-    end_event(o);
-}
-
 /* ── stream ── */
-
-/* Returns true if the stream is about one service, and that is in protection mode. */
-static bool is_own_service_protected(const struct sse_stream *sse)
-{
-    const struct service *s = registry_service(sse->call->server->deps->registry, sse->changes.service);
-    return s != NULL && s->is_protected;
-}
-
-/* Marks all protection mode changes so far as handled. */
-static void skip_protections(struct sse_stream *sse)
-{
-    sse->protection_seq = sse->call->server->protection_log.n;
-    sse->was_protected = is_own_service_protected(sse);
-}
-
-/* Catches the stream up with the log of protection mode changes, and writes those that the client may see. */
-static void write_new_protections(struct sse_stream *sse, const struct http_protection_log *log, struct sse_output *o)
-{
-    if (log->n - sse->protection_seq > HTTP_PROTECTION_LOG_LEN)
-        sse->protection_seq = log->n - HTTP_PROTECTION_LOG_LEN;
-    for (; sse->protection_seq < log->n; sse->protection_seq++) {
-        const char *service = log->services[sse->protection_seq % HTTP_PROTECTION_LOG_LEN];
-        if (change_cursor_shows(&sse->changes, o->context.client, service))
-            write_protection(o, service);
-    }
-    sse->was_protected = is_own_service_protected(sse);
-}
-
-/* Returns true if the protection log has dropped an entry that the client needs. The stream of one service sleeps while
- * other services fill the log, but it has missed nothing if the mode of its own is the same as before. */
-static bool has_missed_protection(const struct sse_stream *sse, const struct http_protection_log *log)
-{
-    if (log->n - sse->protection_seq <= HTTP_PROTECTION_LOG_LEN)
-        return false;
-    if (sse->stream.wait.topic == TOPIC_ALL)
-        return true;
-    return is_own_service_protected(sse) != sse->was_protected;
-}
-
-/* Returns true if the change log or the protection log has dropped entries that this stream has not sent yet. */
-static bool has_missed_events(const struct sse_stream *sse, const struct http_server *server)
-{
-    if (has_missed_protection(sse, &server->protection_log))
-        return true;
-    return change_cursor_is_lost(&sse->changes, &sse->call->access, server->deps->changelog);
-}
 
 /* Appends the next slice of events to `out`, starting over with "reset" and a snapshot if events were missed. Returns
  * HTTP_PUMP_MORE until the client is up to date. Then it schedules the next keepalive and returns HTTP_PUMP_IDLE. */
@@ -173,15 +111,13 @@ static enum http_pump pump(struct http_stream *s, const struct http_server *serv
                                      .out = out,
                                      .budget = budget};
     size_t len_before = out->len;
-    if (has_missed_events(sse, server)) {
+    if (change_cursor_is_lost(&sse->changes, &sse->call->access, server->deps->changelog)) {
         change_cursor_snapshot(&sse->changes, server->deps->registry);
-        skip_protections(sse);
         write_marker(&output, "reset", sse->changes.revision);
     }
     bool is_current = change_cursor_pump(&sse->changes, &output.context, &sink);
     if (!is_current)
         return HTTP_PUMP_MORE;
-    write_new_protections(sse, &server->protection_log, &output);
     if (is_timed_out && out->len == len_before)
         buf_puts(out, ":\n\n"); /* the keepalive comment */
     s->wait.until_ms = (server->time->now_ms + sse->keepalive_ms) / STEP_MS * STEP_MS;
@@ -235,7 +171,6 @@ enum http_outcome api_events(struct http_call *call)
     sse->call = call;
     sse->keepalive_ms = KEEPALIVE_MS - jitter_ms;
     change_cursor_init(&sse->changes, service, first_revision(call));
-    skip_protections(sse);
     sse->stream = (struct http_stream){.pump = pump, .free = free_stream, .is_endless = true};
     sse->stream.wait.topic = service != NULL ? TOPIC_SERVICE : TOPIC_ALL;
     strcpy(sse->stream.wait.service, sse->changes.service);

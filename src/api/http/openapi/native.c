@@ -20,7 +20,7 @@ static const struct api_member service[] = {
     COUNTS,
     {"unresolved", "optional integer", "The number of healthy instances whose host name has no address."},
     {"revision", "integer", REVISION},
-    {"protection_ms", "integer", "The maximum remaining time in protection mode, or 0."},
+    {"protection_ms", "integer", "Always 0. It remains for programs that read it."},
     {"spillover", "array of string", "The regions whose clients also receive instances from other regions."},
     {"virtual", "optional map of string", "The virtual addresses, with their names before the domain."},
     {"override_answer", "optional AnswerMode", NULL},
@@ -32,7 +32,7 @@ static const struct api_member instance[] = {
     {"address", "string", "A host name, an IP address, or an IPv4 and an IPv6 address separated by a comma."},
     {"port", "uint16", NULL},
     {"state", "InstanceState", NULL},
-    {"served", "boolean", "Whether the service's name has chosen the instance, or protection mode serves it."},
+    {"served", "boolean", "Whether the service's name has chosen the instance."},
     {"reason", "string", "Why the service's name does or does not have the instance, such as standby."},
     {"reason_text", "optional string", "The same for people, unless the reason is passing."},
     {"grade", "string", "What its own evidence says about the instance: up, doubtful, last_resort or down."},
@@ -145,10 +145,6 @@ const struct api_type api_native_types[] = {
         {"kind", "one of override_set override_reset host_drained host_undrained", NULL},
         {"time_us", "integer", TIME},
         {"token client interface", "null or string", "Identifies the client that made the change."})},
-    {"ProtectionEvent", .members = API_MEMBERS(
-        {"service", "string", NULL},
-        {"protected", "boolean", NULL},
-        COUNTS)},
     {"Alert", "An alert or a recovery.", .members = API_MEMBERS(
         {"severity", "Severity", NULL},
         {"event", "AlertKind", NULL},

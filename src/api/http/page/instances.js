@@ -123,7 +123,7 @@ const weight = (i) => i.override_weight ?? i.weight ?? 1
 const priority = (i) => i.override_priority ?? i.priority ?? 0
 const meta_text = (i) => Object.entries(i.meta ?? {}).map(([key, value]) => `${key}=${value}`).join(" ")
 
-const is_active = (i) => ["passing", "warning", "protected", "doubtful", "last_resort"].includes(i.reason)
+const is_active = (i) => ["passing", "warning", "doubtful", "last_resort"].includes(i.reason)
 
 // Sets `share` on the active instances, which divide the traffic by weight. Regions are separate pools, which the
 // instances without a region all belong to.
@@ -193,7 +193,7 @@ function draw() {
   section.dataset.state = health(service)
   setText(title, service.name)
   const counts = `${number(service.served)} of ${plural(service.registered, "instance")} served`
-  setText(summary, service.registered === 0 ? absence_text() : counts + (service.protection_ms ? " (protection mode: too few are healthy, so unhealthy instances are also served)" : ""))
+  setText(summary, service.registered === 0 ? absence_text() : counts)
   draw_names(names, service)
   warnings.replaceChildren(...service.warnings.map((text) => h("p", {}, text)))
   spillover.replaceChildren(...service.regions.map(spillover_line).filter(Boolean))

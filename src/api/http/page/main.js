@@ -79,11 +79,6 @@ function on_change(c, is_new) {
   if (is_new && is_selected(c)) instances.refresh()
 }
 
-function on_protection(c) {
-  update_counts(c)
-  if (is_selected(c)) instances.refresh()
-}
-
 // Shows the services and their failures without waiting for the event stream. Returns the revision to follow from.
 async function load() {
   const [response, server] = await Promise.all([request("/v1/services"), status.refresh(), changes.load_alerts()])
@@ -119,7 +114,6 @@ document.addEventListener("visibilitychange", () => stop?.abort())
 function on_event(type, data, loaded_revision) {
   if (type === "reset") stop.abort()
   else if (type === "change" || type === "override") on_change(data, data.revision > loaded_revision)
-  else if (type === "protection") on_protection(data)
   else if (type === "live") set_connection_status("passing", "live")
 }
 

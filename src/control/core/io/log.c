@@ -33,11 +33,8 @@ static const char *state_reason(const struct registry_change *x, char out[CHECKS
         return i->is_host_drained ? "HOST DRAIN" : "HOST OFF";
     if (i->owner != NULL)
         return change_health_reason(x, out);
-    if (new_state == STATE_LOST) {
-        if (instance_is_retained(i))
-            return "lease expired; the instance is retained for protect_time";
+    if (new_state == STATE_LOST)
         return "lease expired, but the removal could not be written to the store";
-    }
     if (new_state == STATE_HELD && old_state != STATE_LOST)
         return suppression_reason(x, out);
     if (old_state == STATE_DRAINING)
@@ -78,28 +75,6 @@ static void log_policy(const struct registry_change *x)
     } else {
         log_event(LOG_LEVEL_DEBUG, "service_options", "service", s->name, NULL);
     }
-}
-
-/* Returns why the service's protection mode has ended: a reload disabled it, the healthy share is back at
- * protect_threshold (a percentage), or protect_time elapsed. */
-static const char *protection_end_reason(const struct service *s)
-{
-    uint64_t all = (uint64_t)s->n_healthy + s->n_failed;
-    if (s->policy.protect_threshold == 0)
-        return "protect_threshold was set to 0";
-    if ((uint64_t)s->n_healthy * 100 >= all * s->policy.protect_threshold)
-        return "no longer below protect_threshold";
-    return "protect_time elapsed";
-}
-
-static void log_protection(enum change_kind kind, const struct service *s)
-{
-    const char *reason =
-        "the share of healthy instances is below protect_threshold, so failed instances are also served";
-    if (kind == CHANGE_PROTECTION_ENDED)
-        reason = protection_end_reason(s);
-    log_event(LOG_LEVEL_WARN, change_kind_name(kind), "service", s->name, "registered", LOG_NUM(s->n_registered),
-              "passing", LOG_NUM(s->n_healthy), "failed", LOG_NUM(s->n_failed), "reason", reason, NULL);
 }
 
 /* Charges a change to the token that made it, or else to the one that registered the instance. Administrators often
@@ -178,10 +153,6 @@ static void log_change(const struct registry_change *x)
     switch (x->kind) {
     case CHANGE_POLICY:
         log_policy(x);
-        break;
-    case CHANGE_PROTECTION_STARTED:
-    case CHANGE_PROTECTION_ENDED:
-        log_protection(x->kind, s);
         break;
     case CHANGE_STATE:
         log_state(x, by);

@@ -21,7 +21,6 @@
 #include "model/registry/emit.h"
 #include "model/registry/entry.h"
 #include "model/registry/health/check_tags.h"
-#include "model/registry/health/protection.h"
 #include "model/registry/health/results.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/private.h"
@@ -364,14 +363,12 @@ static bool commit_put(struct registry *r, struct op *op, const struct store_upd
 
 /* Applies the write of renew_through_store, and reports it as the other nodes do. Returns true, without a reply, if the
  * request must be restarted because this node is paused. */
-static bool commit_renewal(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
-                           struct effects *out)
+static bool commit_renewal(struct registry *r, struct op *op, const struct store_update *update, struct effects *out)
 {
     struct entry *e = op->entry;
     enum instance_state state = e->pub.state; /* The write repeats the stored state, so an overlay remains. */
     revision_advance(r, update->revision);
     change_add(r, out, e, CHANGE_STATE, state);
-    protection_state_changed(r, e, state, now_ms, out);
     if (r->is_paused)
         return true;
     r->counts.renews++;
@@ -390,7 +387,7 @@ static bool handle_commit(struct registry *r, struct op *op, const struct store_
     if (op->kind == STORE_PUT)
         must_restart = commit_put(r, op, update, now_ms, out);
     else if (op->cause == OP_RENEW || op->cause == OP_REGISTER)
-        must_restart = commit_renewal(r, op, update, now_ms, out);
+        must_restart = commit_renewal(r, op, update, out);
     else
         apply_committed(r, op, update, false, now_ms, out);
     bool has_record = op->kind != STORE_DELETE || op->hold_ms > 0;

@@ -22,7 +22,6 @@
 #include "model/registry/entry.h"
 #include "model/registry/health/check_tags.h"
 #include "model/registry/health/checks.h"
-#include "model/registry/health/protection.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/lease/timer.h"
@@ -127,8 +126,8 @@ static bool may_be_renewal(const struct replica_update *c)
     return i->owner == NULL && !c->starts_lease && c->rec->state != STATE_LOST;
 }
 
-/* Applies a replicated record that has a spec: registers or updates the instance with its owner and state, reports the
- * change, and updates the service's protection mode. */
+/* Applies a replicated record that has a spec: registers or updates the instance with its owner and state, and reports
+ * the change. */
 static void update_instance(struct registry *r, const struct replica_update *c, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = c->entry;
@@ -154,7 +153,6 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
     change->old_spec = old_spec;
     change->reason = c->rec->health_reason;
     change->has_new_finding = e->pub.finding != known.finding;
-    protection_state_changed(r, e, old, now_ms, out);
 }
 
 /* Returns whether the record leaves nothing in the store: neither an instance nor a re-registration block. */
@@ -174,7 +172,7 @@ static void remove_instance(struct registry *r, struct entry *e, const struct st
         block_end_ms = now_ms + rec->hold_ms;
     }
     if (entry_is_registered(e))
-        entry_unregister(r, e, kind, now_ms, out);
+        entry_unregister(r, e, kind, out);
     entry_set_block(e, block_end_ms);
     e->pub.hold_author = rec->drains;
 }
@@ -383,7 +381,7 @@ static int handle_orphaned(struct registry *r, const struct store_record *rec, e
 int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct instance *i = registry_find(r, ev->service, ev->id);
-    int rc = effects_reserve(out, 2, 0);
+    int rc = effects_reserve(out, 1, 0);
     if (rc != 0 || i == NULL)
         return rc;
     enum instance_state old = i->state;
@@ -396,7 +394,6 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
         entry_arm(r, entry_of(i), now_ms);
     }
     change_add_local(r, out, entry_of(i), CHANGE_STATE, old)->has_new_finding = i->finding != old_finding;
-    protection_state_changed(r, entry_of(i), old, now_ms, out);
     return 0;
 }
 
@@ -446,12 +443,12 @@ int stand_in_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     return 0;
 }
 
-/* Ends a pause. If a resync has hidden individual changes (has_gap), it reevaluates protection mode for every service
- * and appends EFFECT_GAP. Returns 0 or ERR_NOMEM. */
+/* Ends a pause. If a resync has hidden individual changes (has_gap), it appends EFFECT_GAP. Returns 0 or
+ * ERR_NOMEM. */
 static int handle_resumed(struct registry *r, uint64_t now_ms, struct effects *out)
 {
     if (r->has_gap) {
-        int rc = effects_reserve(out, r->services.len + 1, 0);
+        int rc = effects_reserve(out, 1, 0);
         if (rc != 0)
             return rc;
     }
@@ -459,11 +456,8 @@ static int handle_resumed(struct registry *r, uint64_t now_ms, struct effects *o
         return 0;
     r->is_paused = false;
     r->resumed_ms = now_ms;
-    if (!r->has_gap)
-        return 0;
-    LIST_FOR_EACH (struct service_entry, entry, &r->order, link)
-        protection_update(r, entry, true, now_ms, out);
-    replica_close_gap(r, out);
+    if (r->has_gap)
+        replica_close_gap(r, out);
     return 0;
 }
 

@@ -137,8 +137,7 @@ static bool is_recovery(enum instance_state from, enum instance_state to)
 
 struct verdict entry_desired_verdict(const struct entry *e, uint64_t now_ms)
 {
-    bool is_expired = e->pub.deadline_ms <= now_ms;
-    if (e->pub.state == STATE_LOST || (is_expired && instance_is_retained(&e->pub)))
+    if (e->pub.state == STATE_LOST)
         return plain_verdict(STATE_LOST);
     if (e->pub.drains != 0)
         return plain_verdict(STATE_DRAINING);
@@ -216,9 +215,5 @@ uint64_t remove_due_ms(const struct entry *e)
         uint64_t end_ms = MAX(MAX(c->since_ms, e->pub.checks->named_ms) + remove_ms, earliest_ms);
         due_ms = MIN(due_ms, end_ms);
     }
-    /* Removal is postponed during protection mode, because the failures may have a common external cause. */
-    uint64_t protection_end_ms = service_protection_end_ms(e->pub.service);
-    if (protection_end_ms != UINT64_MAX)
-        return MAX(due_ms, protection_end_ms);
     return due_ms;
 }

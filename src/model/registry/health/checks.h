@@ -32,9 +32,8 @@ void checks_restore(struct instance_checks *checks, struct verdict v);
  * the instance, it is critical while that node is down, and otherwise starting, or passing if it has no health
  * check. */
 struct verdict entry_health(const struct entry *e, uint64_t now_ms);
-/* Returns the verdict that the instance should have now: lost if it already is, or if its lease has expired and
- * protection mode retains it; else draining if it is drained; else the result of entry_health, unless that is a
- * recovery that the quota postpones. */
+/* Returns the verdict that the instance should have now: lost if it already is; else draining if it is drained;
+ * else the result of entry_health, unless that is a recovery that the quota postpones. */
 struct verdict entry_desired_verdict(const struct entry *e, uint64_t now_ms);
 /* Returns store_op.is_disguised for a write of the verdict. Older nodes are to serve the instance if the name of its
  * service would have it, or if it is doubtful and any name would. */
@@ -47,8 +46,8 @@ bool entry_may_need_disguise(const struct entry *e);
 uint64_t checks_due_ms(const struct entry *e);          /* Earliest expiry of a TTL check, or UINT64_MAX. */
 void remove_postpone(struct entry *e, uint64_t now_ms); /* `remove=` counts only failures that no name serves. */
 /* Returns when the `remove=` option of a critical check deregisters the instance, or UINT64_MAX for never. A pause of
- * this node and protection mode postpone that. A static instance, or a failure that awaits another node's
- * confirmation, causes no removal. */
+ * this node postpones that. A static instance, or a failure that awaits another node's confirmation, causes no
+ * removal. */
 uint64_t remove_due_ms(const struct entry *e);
 
 #endif

@@ -16,6 +16,16 @@
 
 #define PACE_MS 100 /* Delay of a health change that waits for others of its author (quota_paces_health). */
 
+uint64_t instance_state_end_ms(const struct instance *i)
+{
+    if (i->state == STATE_LOST)
+        return instance_end_ms(i);
+    bool has_local_checks = i->checks != NULL && i->owner == NULL;
+    if (i->state == STATE_HELD && has_local_checks)
+        return i->checks->suppressed_until_ms;
+    return UINT64_MAX;
+}
+
 /* Returns when a registered instance expires, or its flap suppression, its retention or its RENEW_TIMEOUT ends, or its
  * client counts as silent. While the quota postpones its recovery, or older nodes depend on
  * the choice of its names, it is looked at regularly. */
@@ -24,12 +34,10 @@ static uint64_t timeout_ms(const struct entry *e, uint64_t now_ms)
     uint64_t end_ms = instance_state_end_ms(&e->pub);
     if (e->pub.state != STATE_LOST && (quota_postpones_recovery(e, now_ms) || entry_may_need_disguise(e)))
         end_ms = now_ms + RETRY_MS;
-    if (e->pub.state == STATE_LOST) /* The lease has already expired, and a failed delete waits for its retry. */
+    if (e->pub.state == STATE_LOST) /* A failed delete waits for its retry. */
         end_ms = MAX(end_ms, (uint64_t)e->retry_ms);
-    else if (instance_keeps_drain(&e->pub))
-        end_ms = MIN(end_ms, instance_end_ms(&e->pub));
     else
-        end_ms = MIN(end_ms, e->pub.deadline_ms);
+        end_ms = MIN(end_ms, instance_end_ms(&e->pub));
     end_ms = MIN(end_ms, MAX(silence_due_ms(e), (uint64_t)e->retry_ms));
     return clock_earlier(end_ms, overdue_due_ms(e));
 }

@@ -12,7 +12,6 @@
 #include "base/must.h"
 #include "model/registry/change.h"
 #include "model/registry/emit.h"
-#include "model/registry/health/protection.h"
 #include "model/registry/names.h"
 
 /* ── lookups ── */
@@ -191,10 +190,9 @@ void override_update_flags(struct registry *r, struct entry *e)
     }
 }
 
-int override_refresh(struct registry *r, struct entry *e, const struct actor *actor, uint64_t now_ms,
-                     struct effects *out)
+int override_refresh(struct registry *r, struct entry *e, const struct actor *actor, struct effects *out)
 {
-    int rc = effects_reserve(out, 2, 0);
+    int rc = effects_reserve(out, 1, 0);
     if (rc != 0)
         return rc;
     enum instance_state old_state = e->pub.state;
@@ -212,7 +210,6 @@ int override_refresh(struct registry *r, struct entry *e, const struct actor *ac
     if (kind == CHANGE_STATE) /* The audit trail names the instances that a host drain takes out of DNS. */
         change->actor = actor;
     change->is_quiet = r->has_gap; /* Watchers that are about to resynchronize need no single changes. */
-    protection_update(r, service_of(e), false, now_ms, out);
     return 0;
 }
 
@@ -227,7 +224,7 @@ static bool needs_refresh(const struct registry *r, const struct entry *e)
 }
 
 /* Applies the changed overrides and host drains to the service's instances. After ERR_NOMEM it can be called again. */
-static int refresh_instances(struct registry *r, struct service_entry *s, const struct actor *actor, uint64_t now_ms,
+static int refresh_instances(struct registry *r, struct service_entry *s, const struct actor *actor,
                              struct effects *out)
 {
     if (!s->is_override_dirty && r->n_dirty_hosts == 0)
@@ -235,7 +232,7 @@ static int refresh_instances(struct registry *r, struct service_entry *s, const 
     LIST_FOR_EACH (struct instance, i, &s->pub.ordered, link) {
         if (!needs_refresh(r, entry_of(i)))
             continue;
-        int rc = override_refresh(r, entry_of(i), actor, now_ms, out);
+        int rc = override_refresh(r, entry_of(i), actor, out);
         if (rc != 0)
             return rc;
     }
@@ -257,7 +254,7 @@ static int refresh_answer(struct registry *r, struct service_entry *s, struct ef
     return 0;
 }
 
-int overrides_apply(struct registry *r, const struct actor *actor, uint64_t now_ms, struct effects *out)
+int overrides_apply(struct registry *r, const struct actor *actor, struct effects *out)
 {
     if (!r->is_override_dirty)
         return 0;
@@ -265,7 +262,7 @@ int overrides_apply(struct registry *r, const struct actor *actor, uint64_t now_
         int rc = refresh_answer(r, s, out);
         if (rc != 0)
             return rc;
-        rc = refresh_instances(r, s, actor, now_ms, out);
+        rc = refresh_instances(r, s, actor, out);
         if (rc != 0)
             return rc;
     }

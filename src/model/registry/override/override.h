@@ -91,6 +91,6 @@ const struct override *registry_next_override(const struct registry *r, uint64_t
 const struct override *registry_service_override(const struct registry *r, const char *service);
 /* Applies the changed overrides to their targets. registry_step does so itself, except while a replica is loading.
  * `actor` may be NULL. After ERR_NOMEM, execute the effects and call it again. */
-int overrides_apply(struct registry *r, const struct actor *actor, uint64_t now_ms, struct effects *out);
+int overrides_apply(struct registry *r, const struct actor *actor, struct effects *out);
 
 #endif

@@ -10,7 +10,6 @@
 #include "model/registry/entry.h"
 #include "model/registry/health/check_tags.h"
 #include "model/registry/health/checks.h"
-#include "model/registry/health/protection.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/silence.h"
 #include "model/registry/private.h"
@@ -143,7 +142,6 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     struct registry_change *change = change_add(r, out, e, kind, old_state);
     change->old_spec = old_spec;
     change->has_new_finding = e->pub.finding != old_finding;
-    protection_update(r, service_of(e), false, now_ms, out);
     count_put(r, op, kind, old_state);
     reply_registered(r, op, out);
 }
@@ -168,7 +166,6 @@ static void delete_failed(struct registry *r, struct op *op, const struct store_
     e->is_unsaved = true;
     revision_advance(r, 0);
     change_add(r, out, e, CHANGE_STATE, old);
-    protection_state_changed(r, e, old, now_ms, out);
     r->counts.state_changes++;
 }
 
@@ -201,7 +198,7 @@ void delete_apply(struct registry *r, struct op *op, const struct store_update *
         return;
     }
     revision_advance(r, update->revision);
-    entry_unregister(r, e, kind, now_ms, out);
+    entry_unregister(r, e, kind, out);
     e->pub.hold_author = op->drains;
     if (op->hold_ms > 0)
         entry_set_block(e, now_ms + op->hold_ms);
@@ -273,7 +270,6 @@ static void change_state(struct registry *r, const struct op *op, uint64_t revis
     struct registry_change *change = change_add(r, out, e, change_kind_between(old_spec, e->pub.spec), old);
     change->old_spec = old_spec;
     change->has_new_finding = has_new_finding;
-    protection_state_changed(r, e, old, now_ms, out);
     if (has_new_state)
         r->counts.state_changes++;
 }

@@ -11,7 +11,6 @@
 #include "model/registry/health/checks.h"
 #include "model/registry/health/evidence.h"
 #include "model/registry/health/flap.h"
-#include "model/registry/health/protection.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/override/apply.h"
 #include "model/registry/private.h"
@@ -256,13 +255,11 @@ static void uninstall(struct registry *r, struct entry *e)
     entry_set_verdict(r, e, plain_verdict(STATE_NONE));
 }
 
-void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out)
+void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, struct effects *out)
 {
     enum instance_state old = e->pub.state;
     struct instance_spec *spec = e->pub.spec;
     uninstall(r, e);
-    /* This must precede the removal effect, which may announce that the service no longer exists. */
-    protection_update(r, service_of(e), false, now_ms, out);
     struct registry_change *change = change_add(r, out, e, kind, old);
     change->old_spec = spec;
     change->is_removed = true;

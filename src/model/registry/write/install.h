@@ -25,6 +25,6 @@ void entry_set_owner(struct entry *e, struct owner *owner);
 /* Like entry_set_owner for another node, and also drops the local lease and checks. */
 void entry_hand_over(struct entry *e, struct owner *owner);
 /* Unregisters an instance and appends the change. The caller sets the revision first, and any HOLD afterwards. */
-void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, uint64_t now_ms, struct effects *out);
+void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, struct effects *out);
 
 #endif

@@ -17,7 +17,6 @@
 #include "model/registry/health/check_tags.h"
 #include "model/registry/health/checks.h"
 #include "model/registry/health/flap.h"
-#include "model/registry/health/protection.h"
 #include "model/registry/health/results.h"
 #include "model/registry/lease/holder.h"
 #include "model/registry/lease/lease.h"
@@ -304,13 +303,15 @@ int probe_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
     return 0;
 }
 
-/* Reconciles up to `max` entries whose timer is due. Returns their number, or ERR_NOMEM if it made no progress. If
- * memory runs out, the current entry stays due. */
-static int reconcile_due_entries(struct registry *r, uint32_t max, uint64_t now_ms, struct effects *out)
+/* Reconciles up to expiry_slice entries whose timer is due. If memory runs out, the current entry stays due and the
+ * step ends. It fails only if it has changed nothing. */
+int time_event(struct registry *r, uint64_t now_ms, struct effects *out)
 {
+    if (r->is_paused)
+        return 0;
     uint32_t n = 0;
     int rc = 0;
-    while (n < max) {
+    while (n < r->options.expiry_slice) {
         rc = effects_reserve(out, START_EFFECTS, 0);
         if (rc != 0)
             break;
@@ -326,22 +327,5 @@ static int reconcile_due_entries(struct registry *r, uint32_t max, uint64_t now_
     }
     if (n == 0)
         return rc;
-    return (int)n;
-}
-
-/* Processes at most expiry_slice timers. Protection timeouts get up to half of this
- * budget. If memory runs out, the step ends, and it fails only if it has changed nothing. */
-int time_event(struct registry *r, uint64_t now_ms, struct effects *out)
-{
-    if (r->is_paused)
-        return 0;
-    uint32_t half = (r->options.expiry_slice + 1) / 2;
-    int result = protections_expire(r, half, now_ms, out);
-    if (result < 0)
-        return result;
-    uint32_t n_done = (uint32_t)result;
-    result = reconcile_due_entries(r, r->options.expiry_slice - n_done, now_ms, out);
-    if (result < 0 && n_done == 0)
-        return result;
     return 0;
 }

@@ -113,13 +113,10 @@ int write_event(struct registry *r, const struct event *ev, uint64_t now_ms, str
 
 /* ── RENEW ── */
 
-/* Returns whether a pending write will remove the instance or mark it as lost. */
+/* Returns whether a pending write will remove the instance. */
 static bool has_pending_removal(const struct entry *e)
 {
-    const struct op *op = e->pending;
-    if (op == NULL)
-        return false;
-    return op->kind == STORE_DELETE || (op->kind == STORE_STATE && op->verdict.state == STATE_LOST);
+    return e->pending != NULL && e->pending->kind == STORE_DELETE;
 }
 
 /* Returns whether a renewal only has to move the deadline. Otherwise it needs an operation, to wait for earlier

@@ -220,7 +220,7 @@ static void count_slot(struct member_list *list, member_slot slot, int sign)
     uint8_t flags = slot_flags(slot);
     list->n += (uint32_t)sign;
     name_count(&list->tally, slot_grade(slot), sign);
-    if ((flags & MEMBER_FAILED) != 0)
+    if ((slot & MEMBER_FAILED) != 0)
         list->n_failed += (uint32_t)sign;
     if ((slot & MEMBER_STARTING) != 0)
         list->n_starting += (uint32_t)sign;

@@ -39,7 +39,7 @@ struct member { /* Immutable except for expiry_ms. */
     struct member_extra extra[]; /* One element if has_extra is set. */
 };
 
-#define MEMBER_POINTER_MASK ((UINT64_C(1) << 48) - 4)
+#define MEMBER_POINTER_MASK ((UINT64_C(1) << 48) - 8)
 
 /* Returns the sort key of lists: by priority, then in registration order. */
 static inline uint64_t member_key(const struct member *m)
@@ -74,21 +74,22 @@ enum member_flag {
     MEMBER_UP = 1 << GRADE_UP, /* Exactly one of the first five is set. */
     MEMBER_DOUBTFUL = 1 << GRADE_DOUBTFUL,
     MEMBER_LAST_RESORT = 1 << GRADE_LAST_RESORT,
-    MEMBER_FAILED = 8, /* Down, but served in protection mode. */
-    MEMBER_OTHER = 16,
-    MEMBER_V4 = 32, /* Has an address of this family, at least for the clients of one region. */
+    MEMBER_DOWN = 1 << GRADE_DOWN,
+    MEMBER_WITHDRAWN = 16, /* Also down; see instance_is_withdrawn. */
+    MEMBER_V4 = 32,        /* Has an address of this family, at least for the clients of one region. */
     MEMBER_V6 = 64,
     MEMBER_REGIONAL = 128, /* Has a region, or an address for the clients of one region. */
 };
-#define MEMBER_ANY_STATE  (2 * MEMBER_OTHER - 1)
+#define MEMBER_ANY_STATE  (2 * MEMBER_WITHDRAWN - 1)
 #define MEMBER_ANY_FAMILY (MEMBER_V4 | MEMBER_V6)
 
-/* No scan selects by these, so they are in the two low bits of the pointer. */
+/* No scan selects by these, so they are in the three low bits of the pointer. */
 enum member_mark {
     MEMBER_STARTING = 1,
     MEMBER_EXPECTED = 2, /* Healthy now or earlier, so it counts towards its region's capacity. */
+    MEMBER_FAILED = 4,   /* Repeats instance.is_failed. */
 };
-#define MEMBER_ANY_MARK (MEMBER_STARTING | MEMBER_EXPECTED)
+#define MEMBER_ANY_MARK (MEMBER_STARTING | MEMBER_EXPECTED | MEMBER_FAILED)
 
 typedef uint64_t member_slot; /* 0 means no member. */
 
@@ -139,7 +140,6 @@ struct member_list {
     /* The publisher sets the members from here to `order` when it publishes the draft. */
     const struct member *owner; /* For a tag, the instance whose ID is the same label and takes precedence, or NULL. */
     struct member_plan *plan;   /* NULL if all clients get the same members. Owned once published. */
-    uint64_t protection_end_ms; /* When protection mode ends (lease clock), or 0 if it is off. */
     uint64_t upper_case;        /* Bit i is set if letter i of the service name is a capital. */
     uint32_t ttl_s;
     uint8_t failover[FAILOVER_MAX];
@@ -176,14 +176,10 @@ static inline const struct member_list *name_list(const struct member_name *name
     return atomic_load_explicit(&name->list, memory_order_acquire);
 }
 
-/* Returns the number of members that have not failed, or that protection mode serves. If it is 0, the name has last
- * resorts at best. */
+/* Returns the number of members that have not failed. If it is 0, the name has last resorts at best. */
 static inline uint32_t member_list_count_usable(const struct member_list *list)
 {
-    uint32_t n = list->tally.n[GRADE_UP] + list->tally.n[GRADE_DOUBTFUL];
-    if (list->protection_end_ms != 0)
-        return n + list->tally.n[GRADE_LAST_RESORT] + list->n_failed;
-    return n;
+    return list->tally.n[GRADE_UP] + list->tally.n[GRADE_DOUBTFUL];
 }
 
 /* Returns whether the name serves no member, unless on_empty = all adds them. */

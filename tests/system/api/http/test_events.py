@@ -63,24 +63,6 @@ def test_filtered_stream_ignores_other_services(server):
     assert http_request(s, "GET", "/v1/events?service=a:b")[0] == 400
 
 
-def test_stream_reports_protection_mode(server):
-    s = server(options={"dns.protect_threshold": 60, "dns.protect_time": "2s"})
-    for i in ("a", "b"):
-        s.call("REGISTER", "web", "10.0.0.5", 80, "ID", i, "CHECK", "ttl 1h")
-        s.call("REPORT", "web", i, "PASSING")
-    streams = [EventStream(s), EventStream(s, "?service=WEB"), EventStream(s, "?service=db")]
-    for stream in streams:
-        stream.until_live()
-    s.call("REPORT", "web", "a", "CRITICAL")
-    for stream in streams[:2]:
-        assert brief(stream.next()) == ("change", "web", "a", "passing", "critical")
-        counts = {"service": "web", "registered": 2, "states": {"passing": 1, "critical": 1}}
-        assert stream.next() == ("protection", {**counts, "protected": True, "served": 2})
-        assert stream.next() == ("protection", {**counts, "protected": False, "served": 1})
-    s.call("REGISTER", "db", "10.0.0.5", 80, "ID", "d")
-    assert brief(streams[2].next()) == ("change", "db", "d", "none", "passing")
-
-
 @pytest.mark.invariant
 def test_stream_is_filtered_by_token_permissions(server, tmp_path):
     tokens = tmp_path / "tokens"

@@ -8,7 +8,6 @@ import signal
 import socket
 import ssl
 import subprocess
-import time
 
 import pytest
 
@@ -313,25 +312,6 @@ def test_change_wakes_only_queries_for_its_service(server):
         assert not api.done() and count(s, "http_waiting") == 1
         s.call("DEREGISTER", "api", "10-0-0-1-80")
         assert json.loads(api.result(timeout=TIMEOUT_S)[2]) == []
-
-
-def test_end_of_protection_mode_wakes_blocking_queries(server):
-    s = server(options={"dns.protect_threshold": 60, "dns.protect_time": "4s"})
-    for i in ("a", "b"):
-        register(s, "web", ID=i, Check={"TTL": "1h", "Status": "passing"})
-    assert http_request(s, "PUT", "/v1/agent/check/fail/service:a")[0] == 200
-    _, headers, text = http_request(s, "GET", "/v1/health/service/web?passing")
-    assert len(json.loads(text)) == 2  # protection mode includes the failed instance
-    _, later, text = http_request(s, "GET",
-                                  f"/v1/health/service/web?passing&index={headers['x-consul-index']}&wait=20s")
-    assert [i["Service"]["ID"] for i in json.loads(text)] == ["b"]
-    assert int(later["x-consul-index"]) > int(headers["x-consul-index"])
-    for path in ("/v1/health/service/web?passing", "/v1/services/web?"):  # both endpoints share the index
-        begin = time.monotonic()
-        http_request(s, "GET", f"{path}&index={later['x-consul-index']}&wait=1s")
-        assert time.monotonic() - begin >= 1
-        _, now, _ = http_request(s, "GET", f"{path}&index={headers['x-consul-index']}&wait=20s")
-        assert now["x-consul-index"] == later["x-consul-index"]
 
 
 def test_reset_before_a_listing_leaks_no_stream(server):

@@ -202,7 +202,7 @@ def test_every_operation(server, tmp_path):
     tokens = tmp_path / "tokens"
     tokens.write_text(f"root {ADMIN} admin\n")
     tokens.chmod(0o600)
-    s = server(config="[region eu]\nsubnets = 10.0.0.0/8\n[service web]\nprotect_threshold = 90\n",
+    s = server(config="[region eu]\nsubnets = 10.0.0.0/8\n[service web]\n",
                options={"access.tokens": tokens})
     api = OpenAPIClient(s, ADMIN)
     register_samples(api)

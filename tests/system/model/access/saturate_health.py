@@ -109,15 +109,6 @@ def fill_check_target_lookups(s):
         wait_until(lambda: s.query_records(s.name("web"), "A") == [LOOPBACK], what="another check has resolved a name")
 
 
-@saturates("Protection mode", config="[service greedy]\nprotect_threshold = 50\n")
-def fill_protection(s):
-    commands = [registration("greedy", f"i{n}", 80, ["ttl 1h"]) for n in range(100)]
-    commands += [["REPORT", "greedy", f"i{n}", status] for status in ("passing", "critical") for n in range(100)]
-    assert not send_all(s, commands)
-    assert s.query_records(s.name("greedy"), "A") == [LOOPBACK]
-    yield
-
-
 def ignore_slow_zone(query):
     if "slow" in str(query.question[0].name):
         return None

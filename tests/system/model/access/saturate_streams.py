@@ -95,28 +95,6 @@ def fill_history(s):
         assert c.read()[0] == "change"
 
 
-@saturates("Protection mode events of event streams", options={"dns.protect_threshold": 60, "dns.protect_time": "1h"},
-           config="[service web]\nprotect_threshold = 0\n")
-def fill_protection_log(s):
-    def start_protection(c, service):
-        for name in "ab":
-            pipeline(c, [("REGISTER", service, "10.0.0.2", 80, "ID", name, "CHECK", "ttl 1h"),
-                         ("REPORT", service, name, "PASSING")])
-        pipeline(c, [("REPORT", service, "a", "CRITICAL")])
-
-    stream = EventStream(s, "?service=payroll", token=secret("admin"))
-    stream.until_live()
-    with connect(s, "greedy") as c:
-        for i in range(70):
-            start_protection(c, f"greedy{i}")
-    assert "\nrollcall_services_protected 70\n" in http_request(s, "GET", "/metrics", token=secret("admin"))[2]
-    yield
-    with connect(s, "writer") as c:
-        start_protection(c, "payroll")
-    assert [stream.next()[0] for _ in range(6)] == 5 * ["change"] + ["protection"]
-    stream.close()
-
-
 @saturates("Connections and their file descriptors", "Watchers, event streams and blocking queries",
            options={"registry.clients": CLIENTS, "http.clients": CLIENTS})
 def fill_connections(s):

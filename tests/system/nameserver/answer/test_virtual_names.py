@@ -99,7 +99,7 @@ def test_only_served_instances_of_the_lowest_priority_are_targets(server):
     assert shares(s) == [{"10.0.0.3:8003": 100}]
 
 
-@pytest.mark.parametrize("option", ["", "on_empty = all", "protect_threshold = 50"])
+@pytest.mark.parametrize("option", ["", "on_empty = all"])
 def test_when_all_instances_fail_the_targets_are_those_of_dns(server, option):
     s = server(config=f"{ONE}{option}\n")
     for status in ("PASSING", "CRITICAL"):

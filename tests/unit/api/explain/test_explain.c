@@ -161,7 +161,7 @@ static void on_empty_is_explained(void **state)
     dns_fixture_report(&f.dns, "web", "a", CHECK_CRITICAL);
     explain("web");
     expect("\"served\":true,\"reason\":\"on_empty\"");
-    expect("[\"No instance of this name is healthy, so on_empty = all serves all of them.\"]");
+    expect("[\"No instance of this name is healthy, so on_empty = all serves all that are not drained or lost.\"]");
 }
 
 static void vanished_service_with_a_dot_in_its_name_is_explained(void **state)

@@ -349,18 +349,6 @@ static void check_of_another_node_shows_the_cause_of_the_failure(void **state)
     i->checks = checks;
 }
 
-static void passing_includes_protected_instances(void **state)
-{
-    struct instance *i = register_web();
-    put("PUT /v1/agent/check/fail/service:a", "");
-    bool was_failed = i->is_failed;
-    i->is_failed = true;
-    i->service->is_protected = true;
-    expect("GET /v1/health/service/web?passing", 200, "'ID':'a'");
-    i->is_failed = was_failed;
-    i->service->is_protected = false;
-}
-
 /* Registers the instance a of web at 10.0.0.5:80 without the HTTP API. */
 static void register_natively(const char *check)
 {
@@ -418,7 +406,6 @@ int main(void)
         TEST(host_drain_is_a_maintenance_check_with_its_reason),
         TEST(catalog_check_keeps_its_stored_output),
         TEST(check_of_another_node_shows_the_cause_of_the_failure),
-        TEST(passing_includes_protected_instances),
         TEST(inherited_secrets_cannot_be_sent_to_another_port),
         TEST(removed_check_takes_its_description_along),
     };

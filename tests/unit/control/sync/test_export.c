@@ -319,24 +319,6 @@ static void test_keys_follow_instances(void **state)
     assert_int_equal(counts(0).keys, 0);
 }
 
-static void test_protection_keeps_keys(void **state)
-{
-    (void)state;
-    command("section web protect=50 time=10m check=\"tcp://:1 fall=3\"");
-    command("register web a 10.0.0.1 80");
-    command("register web b 10.0.0.2 80");
-    command("report web a passing");
-    command("probe web a 0 passing");
-    command("probe web b 0 passing");
-    assert_int_equal(counts(0).keys, 2);
-    for (int i = 0; i < 5; i++) {
-        command("probe web a 0 critical");
-        command("probe web b 0 critical");
-    }
-    run(10);
-    assert_string_equal(etcd_contents(), "/svc/web/rollcall-a=10.0.0.1:80 /svc/web/rollcall-b=10.0.0.2:80");
-}
-
 static void test_imported_instances_are_not_exported(void **state)
 {
     (void)state;
@@ -568,7 +550,6 @@ int main(void)
         cmocka_unit_test(test_long_id_is_shortened),
         cmocka_unit_test(test_exported_keys_are_not_imported),
         cmocka_unit_test_setup_teardown(test_keys_follow_instances, setup, teardown),
-        cmocka_unit_test_setup_teardown(test_protection_keeps_keys, setup, teardown),
         cmocka_unit_test_setup_teardown(test_imported_instances_are_not_exported, setup, teardown),
         cmocka_unit_test_setup_teardown(test_writes_are_batched, setup, teardown),
         cmocka_unit_test_setup_teardown(test_allocation_failure_is_retried, setup, teardown),

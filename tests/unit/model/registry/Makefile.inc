@@ -2,7 +2,6 @@ unit_tests += \
 	tests/unit/model/registry/test_check \
 	tests/unit/model/registry/test_grade \
 	tests/unit/model/registry/test_override \
-	tests/unit/model/registry/test_protection \
 	tests/unit/model/registry/test_quota \
 	tests/unit/model/registry/test_reload \
 	tests/unit/model/registry/test_requests \
@@ -14,7 +13,6 @@ tests_unit_model_registry_test_check_LDFLAGS = $(WRAP_HEAP)
 tests_unit_model_registry_test_grade_SOURCES = tests/unit/model/registry/test_grade.c
 tests_unit_model_registry_test_override_SOURCES = tests/unit/model/registry/test_override.c $(heap) $(registry_fixture)
 tests_unit_model_registry_test_override_LDFLAGS = $(WRAP_HEAP)
-tests_unit_model_registry_test_protection_SOURCES = tests/unit/model/registry/test_protection.c $(dns_fixture)
 tests_unit_model_registry_test_quota_SOURCES = tests/unit/model/registry/test_quota.c $(heap) $(registry_fixture)
 tests_unit_model_registry_test_quota_LDFLAGS = $(WRAP_HEAP)
 tests_unit_model_registry_test_reload_SOURCES = tests/unit/model/registry/test_reload.c $(heap) $(registry_fixture)

@@ -329,7 +329,7 @@ static size_t apply_with_little_memory(void)
     effects_fini(&f.effects);
     for (unsigned n_failures = 0;; n_failures++) {
         heap_fail_at(n_failures > 0);
-        int rc = overrides_apply(f.registry, NULL, f.now_ms, &f.effects);
+        int rc = overrides_apply(f.registry, NULL, &f.effects);
         assert_int_equal(rc, heap_reset() ? ERR_NOMEM : 0);
         if (rc == 0)
             break;
@@ -364,19 +364,6 @@ static void several_changes_are_applied_together(void **state)
     assert_true(instance_weight(instance("other")) == 1 && instance_priority(instance("other")) == 0);
     assert_string_equal(instance_drain_reason(instance("i2")), "");
     assert_int_equal(apply_with_little_memory(), 21);
-}
-
-/* Drained instances do not count as failed, so draining their host can end protection mode. */
-static void drain_reevaluates_protection_mode(void **state)
-{
-    run("section web protect=60 time=1h");
-    for (unsigned n = 1; n <= 2; n++) {
-        run("register web i%u 10.0.0.%u 80 check=\"ttl 1h\"", n, n);
-        run("report web i%u passing", n);
-    }
-    assert_contains(run("report web i1 critical"), "protection_started");
-    assert_contains(run("host 10.0.0.1"), "protection_ended");
-    assert_null(strstr(run("host 10.0.0.1 reset=yes"), "protection_started"));
 }
 
 /* ── limits ── */
@@ -551,7 +538,6 @@ int main(void)
         TEST(token_at_host_needs_a_valid_token_name),
         TEST(drain_follows_the_addresses_of_a_host_name),
         TEST(several_changes_are_applied_together),
-        TEST(drain_reevaluates_protection_mode),
         TEST(number_of_overrides_is_limited),
         TEST(token_gets_half_of_what_the_others_leave),
         TEST(cursor_survives_changes),

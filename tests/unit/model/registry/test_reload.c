@@ -95,8 +95,7 @@ static void test_configure(void **state)
     struct check_spec check;
     char strings[CHECK_STRINGS_MAX];
     assert_int_equal(check_spec_parse("tcp://:80", strings, &check, NULL), 0);
-    f->sections[0] =
-        (struct service_section){.name = "Web", .policy = {.ttl_s = 9, .protect_threshold = 50, .check = &check}};
+    f->sections[0] = (struct service_section){.name = "Web", .policy = {.ttl_s = 9, .check = &check}};
     f->sections[1] = (struct service_section){.name = "new", .policy = {.ttl_s = 9, .check = &check}};
     f->n_sections = 2;
     assert_true(sweep(f, reload) >= 8);

@@ -591,7 +591,6 @@ static void reload_announces_each_change_of_a_policy(void **state)
     assert_output("section web", "web");
     f.policy.virtual_hash++;
     assert_output("section web", "web");
-    assert_output("section web protect=50", "web");
 }
 
 static int decode_silence(const char *key, size_t len)

@@ -276,10 +276,10 @@ static void failing_tag_check_does_not_cast_doubt_on_the_instance(void **state)
 
 static void lost_instance_does_not_count_for_its_host(void **state)
 {
-    run("section web protect=50 time=1h");
     keep("a", 1, "ttl=10s");
     run("at 7s");
     run("probe web a 0 critical \"connection refused\"");
+    run("store failing");
     run("at 30s");
     assert_int_equal(instance("a")->state, STATE_LOST);
     assert_string_equal(hosts(), "0 of 0; h1 heard 0");

@@ -20,7 +20,7 @@ struct ref_port {
 
 struct ref_instance {
     char service[64], id[64]; /* As registered, without case folding. */
-    bool has_v4, has_v6, is_served, is_starting;
+    bool has_v4, has_v6, is_served, is_starting, is_drained;
     uint8_t v4[4], v6[16];
     uint16_t port, weight, priority;
     char tags[REF_TAGS][64]; /* An empty string ends the list. */

@@ -295,8 +295,8 @@ static bool find_form(const struct ref_model *w, enum form form, const char *dom
             for (int k = 0; instance_name(at, form, k, domain, name); k++) {
                 if (strcmp(name, loose) != 0)
                     continue;
-                bool is_included =
-                    ignores_health(form) || at->is_served || (w->policy.on_empty == REF_ALL && served == 0);
+                bool is_fallback = w->policy.on_empty == REF_ALL && served == 0 && !at->is_drained;
+                bool is_included = ignores_health(form) || at->is_served || is_fallback;
                 if (pass == 0) {
                     n++;
                     served += at->is_served;

@@ -279,6 +279,7 @@ static void random_change(void)
             struct ref_instance *i = &instances[random_below((uint32_t)model.n_instances)];
             dns_fixture_drain(&fixture, i->service, i->id, false);
             i->is_served = i->is_starting = false;
+            i->is_drained = true;
         }
         break;
     default:

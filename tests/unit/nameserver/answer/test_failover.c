@@ -127,10 +127,11 @@ static void cname_fails_over_with_its_target(void **state)
 static void failover_precedes_on_empty_all(void **state)
 {
     setup_with(&(struct dns_fixture_options){0}, ON_EMPTY_ALL);
-    dns_fixture_add(&s, "web", &(struct test_instance){.id = "a1", .address = "10.0.0.1"});
+    dns_fixture_add(&s, "web", &(struct test_instance){.id = "a1", .address = "10.0.0.1", .check = "ttl 1h"});
+    dns_fixture_report(&s, "web", "a1", CHECK_PASSING);
     assert_int_equal(dns_fixture_flush(&s), 0);
     assert_int_equal(route_of("web.service.local", DNS_A, false), 0);
-    dns_fixture_drain(&s, "web", "a1", false);
+    dns_fixture_report(&s, "web", "a1", CHECK_CRITICAL);
     assert_int_equal(dns_fixture_flush(&s), 0);
     assert_int_equal(route_of("web.service.local", DNS_A, false), DC2);
     assert_int_equal(route_of("web.service.local", DNS_A, true), 0);

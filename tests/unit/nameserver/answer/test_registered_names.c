@@ -341,21 +341,6 @@ static void peers_ignore_health(void **state)
     assert_string_equal(query("peers.empty.t", DNS_A).text, NXDOMAIN);
 }
 
-static void protection_mode_is_explained_and_limits_the_ttl(void **state)
-{
-    set_policy((struct service_policy){.protect_threshold = 80, .protect_time_ms = 3500});
-    add_many(3, 0, (struct test_instance){.check = "ttl 1h"});
-    static const char *const ids[] = {"i0-0000", "i0-0001", "i0-0002"};
-    for (size_t i = 0; i < 3; i++)
-        dns_fixture_report(&f, "web", ids[i], CHECK_PASSING);
-    dns_fixture_report(&f, "web", ids[0], CHECK_CRITICAL);
-    dns_fixture_report(&f, "web", ids[1], CHECK_CRITICAL);
-    flush();
-    const char *text = query("web.t", DNS_A).text;
-    assert_int_equal(count_occurrences(text, "web.t. 3 A "), 3);
-    assert_string_equal(strstr(text, "opt"), "opt ede 0 protection mode: 3 registered, 1 passing, 3 served\n");
-}
-
 /* ── rebuilds that only update the TTL ── */
 
 /* Returns the time between the rebuilds of a name whose leases are shorter than its TTL. */
@@ -704,7 +689,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(additional_records_fill_the_remaining_space, setup, teardown),
         cmocka_unit_test_setup_teardown(lease_shortens_every_ttl_of_a_long_response, setup, teardown),
         cmocka_unit_test_setup_teardown(peers_ignore_health, setup, teardown),
-        cmocka_unit_test_setup_teardown(protection_mode_is_explained_and_limits_the_ttl, setup, teardown),
         cmocka_unit_test_setup_teardown(rebuilds_are_less_frequent_for_larger_names, setup, teardown),
         cmocka_unit_test_setup_teardown(long_lease_needs_no_rebuild_until_it_limits_the_ttl, setup, teardown),
         cmocka_unit_test_setup_teardown(index_candidates_are_verified, setup, teardown),

@@ -50,7 +50,7 @@ static void test_list_matches_model(void **state)
         struct member_list *draft = member_list_draft(published);
         for (uint32_t n = rng_below(&rng, 100); n > 0; n--) {
             uint32_t k = rng_below(&rng, LIST_MEMBERS);
-            uint8_t flags = rng_below(&rng, 2) == 0 ? MEMBER_UP : MEMBER_OTHER;
+            uint8_t flags = rng_below(&rng, 2) == 0 ? MEMBER_UP : MEMBER_DOWN;
             member_slot slot = round / 150 % 2 == 0 ? member_slot_new(&members[k], flags, 0) : 0;
             members[k].spec = &spec;
             members[k].order = k;

@@ -171,20 +171,6 @@ static void only_address_names_are_balanced(void **state)
     assert_string_equal(explained("fixed.web.test"), "a=hidden b=hidden ");
 }
 
-static void protected_instance_keeps_its_name_from_falling_back(void **state)
-{
-    const struct service_policy policy = {
-        .ttl_s = 5, .answer = ANSWER_AUTO, .on_empty = ON_EMPTY_ALL, .protect_threshold = 90, .protect_time_ms = 60000};
-    dns_fixture_policy(&f, &policy, NULL, 0);
-    ADD(.id = "a", .address = "10.0.0.1", .priority = 1, .tags = {"green"});
-    ADD(.id = "b", .address = "10.0.0.2", .check = "ttl 1d", .tags = {"blue"});
-    ADD(.id = "c", .address = "10.0.0.3", .check = "ttl 1d", .tags = {"blue", "green"});
-    dns_fixture_report(&f, "web", "b", CHECK_PASSING);
-    dns_fixture_report(&f, "web", "b", CHECK_CRITICAL);
-    assert_string_equal(listed("b"), "protected A SRV; blue: protected A SRV");
-    assert_string_equal(listed("c"), "starting; blue: starting; green: starting");
-}
-
 int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -196,7 +182,6 @@ int main(void)
         TEST(fallback_applies_to_each_empty_name),
         TEST(each_form_of_a_name_is_explained),
         TEST(only_address_names_are_balanced),
-        TEST(protected_instance_keeps_its_name_from_falling_back),
     };
     return cmocka_run_group_tests_name("publish_membership", tests, NULL, NULL);
 }

@@ -62,7 +62,7 @@ static struct member *add(struct sample s)
     m->extra->weight = (uint16_t)s.override;
     m->extra->is_weight_overridden = true; /* It counts only with has_extra. */
     members[n_members++] = m;
-    member_slot slot = member_slot_new(m, s.is_down ? MEMBER_OTHER : MEMBER_UP, 0);
+    member_slot slot = member_slot_new(m, s.is_down ? MEMBER_DOWN : MEMBER_UP, 0);
     assert_int_equal(member_list_set(&list, member_key(m), slot, &replaced), 0);
     return m;
 }
@@ -187,7 +187,7 @@ static void failed_split_changes_nothing(void **state)
 {
     add_plain(257);
     remove_members(256, 1);
-    member_slot slot = member_slot_new(members[256], MEMBER_FAILED, 0) | MEMBER_STARTING;
+    member_slot slot = member_slot_new(members[256], MEMBER_DOWN, 0) | MEMBER_FAILED | MEMBER_STARTING;
     for (unsigned n = 0;; n++) {
         heap_fail_at(n);
         int rc = member_list_set(&list, member_key(members[256]), slot, &replaced);
