@@ -49,7 +49,7 @@ EXTRA_DIST += tests/lib/peers tests/system/interop
 check-interop: all
 	$(srcdir)/tests/system/interop "$(PEERS)"
 
-# Tests that mix this tree with releases 1.0.0 and 1.1.0, which are built in OLD_RELEASE unless they are there.
+# Tests that mix this tree with the previous release, which is built in OLD_RELEASE unless it is there.
 OLD_RELEASE = $(abs_builddir)/old-release
 EXTRA_DIST += tests/lib/old_release
 .PHONY: check-compatibility

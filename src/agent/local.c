@@ -16,7 +16,7 @@
 #include "control/servicefile/file.h"
 
 #define ID_HASH_LEN 8   /* digits that stand for the end of an ID which leaves no room for the suffix */
-#define ORIGIN_MAX  120 /* With the host's name and SOURCE_STOPPING, it fits into SOURCE_MAX. */
+#define ORIGIN_MAX  120 /* With the host's name, it fits into SOURCE_MAX. */
 
 /* ── copying ── */
 
@@ -213,8 +213,7 @@ static void write_id(const char *stated, const char *suffix, char out[INSTANCE_I
 
 static void write_source(const struct source_instance *in, const char *host_name, char out[SOURCE_MAX + 1])
 {
-    const char *prefix = in->is_draining ? SOURCE_STOPPING : "";
-    snprintf(out, SOURCE_MAX + 1, "%s%.*s on %s", prefix, ORIGIN_MAX, in->origin, host_name);
+    snprintf(out, SOURCE_MAX + 1, "%.*s on %s", ORIGIN_MAX, in->origin, host_name);
     for (char *at = out; *at != '\0'; at++)
         if (*at < ' ' || *at > '~')
             *at = '?';

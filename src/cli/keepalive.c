@@ -51,8 +51,7 @@ static int update_address(struct lease_client *c, bool is_renewal, struct err *e
 static void encode_register(struct lease_client *c, struct lease *l, struct buf *requests)
 {
     const char *argv[REGISTRATION_ARGC_MAX];
-    const char *holder = l->names_holder ? l->holder : NULL;
-    client_encode(requests, argv, registration_argv(keepalive_of(c)->registration, holder, argv));
+    client_encode(requests, argv, registration_argv(keepalive_of(c)->registration, l->holder, argv));
 }
 
 static void on_registered(struct keepalive *k, const struct reply *reply)

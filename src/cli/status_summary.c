@@ -1,5 +1,5 @@
-/* Answers an operator's first questions on one screen. The totals come from INFO, which every release gives to every
- * token. The other requests only add details, so an old server or a token with few rights still gets a summary.
+/* Answers an operator's first questions on one screen. The totals come from INFO, which every token may
+ * read. The other requests only add details, so a token with few rights still gets a summary.
  *
  * Long lines are cut and long lists are counted. The last lines name the commands that show everything. Warnings are
  * never cut, because they end with the cause or the fix. */
@@ -152,7 +152,7 @@ static enum health health_by_alerts(const struct reply *alerts, const char *serv
 }
 
 /* Judges an item of LIST. A passing instance is missing from DNS if its host name has no address, or if it is doubtful.
- * The page applies the same rule in api/http/page/services.js. The server cannot, because it may be an older one. */
+ * The page applies the same rule in api/http/page/services.js. */
 static enum health health_by_instances(const struct reply *service)
 {
     const struct reply *states = reply_field_list(service, "states");

@@ -331,7 +331,7 @@ void client_init(struct client *c, const struct client_options *options)
     c->server_index = 0;
     c->tls = NULL;
     c->options = options;
-    c->feature_level = FEATURE_LEVEL_1_0;
+    c->feature_level = 0;
     c->hello_ms = 0;
     c->wait = (struct client_wait){.deadline_ms = UINT64_MAX, .interrupt_fd = -1};
 }
@@ -490,6 +490,14 @@ static int open_any(struct client *c, struct tls *tls, struct err *e)
     return err_set(e, rc, "%s; %s", cause.text, c->options->tls_note);
 }
 
+/* The level alone does not tell, because it is that of the cluster, and a node of 1.2 reports 0 while it starts. */
+static bool is_too_old(const struct reply *hello)
+{
+    if (reply_field_number(hello, "feature_level", 0) >= FEATURE_LEVEL_OLDEST)
+        return false;
+    return strverscmp(reply_field_text(hello, "version", FEATURE_RELEASE_OLDEST), FEATURE_RELEASE_OLDEST) < 0;
+}
+
 /* Interprets the reply to HELLO. Returns 0 if the protocol version matches or a password is missing, ERR_UNAVAILABLE if
  * the server refuses the connection, and ERR_FORMAT for another program or version. */
 static int check_hello(const struct client *c, const struct reply *hello, struct err *e)
@@ -511,6 +519,11 @@ static int check_hello(const struct client *c, const struct reply *hello, struct
                        "rollcalld at %s speaks protocol version %lld, but this client speaks version %d; use the "
                        "client of rollcall %.32s",
                        server, (long long)version, PROTOCOL_VERSION, reply_field_text(hello, "version", "?"));
+    if (is_too_old(hello))
+        return err_set(e, ERR_FORMAT,
+                       "rollcalld at %s has version %.32s, but this client needs " FEATURE_RELEASE_OLDEST
+                       " or later; upgrade the servers first",
+                       server, reply_field_text(hello, "version", "?"));
     return 0;
 }
 
@@ -518,14 +531,14 @@ static int check_hello(const struct client *c, const struct reply *hello, struct
 static int send_hello(struct client *c, struct err *e)
 {
     struct reply hello;
-    c->feature_level = FEATURE_LEVEL_1_0;
+    c->feature_level = 0;
     c->hello_ms = clock_mono_ms();
     int rc = client_call(c, (const char *const[]){"HELLO", "3"}, 2, &hello, e);
     if (rc != 0)
         return rc;
     rc = check_hello(c, &hello, e);
     if (rc == 0)
-        c->feature_level = reply_field_number(&hello, "feature_level", FEATURE_LEVEL_1_0);
+        c->feature_level = reply_field_number(&hello, "feature_level", 0);
     reply_fini(&hello);
     return rc;
 }

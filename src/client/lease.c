@@ -18,13 +18,13 @@ static void add(struct lease_plan *plan, enum lease_request request)
 }
 
 /* Adds REGISTER or RENEW, after what must precede it. */
-static void plan_renewal(struct lease *l, bool knows_holder, struct lease_plan *plan)
+static void plan_renewal(struct lease *l, struct lease_plan *plan)
 {
     if (l->may_be_on_server)
         add(plan, SEND_FAILURES);
     if (l->has_marked_drain && l->goal == LEASE_SERVED)
         add(plan, SEND_DRAIN_OFF);
-    if (l->has_new_spec || l->goal != l->planned_goal || l->names_holder != knows_holder)
+    if (l->has_new_spec || l->goal != l->planned_goal)
         l->is_registered = false;
     if (l->is_registered && l->lease_s > 0) {
         add(plan, SEND_RENEW);
@@ -32,11 +32,11 @@ static void plan_renewal(struct lease *l, bool knows_holder, struct lease_plan *
     }
     add(plan, SEND_REGISTER);
     l->has_new_spec = false;
-    l->names_holder = knows_holder;
+    l->names_holder = true;
     l->may_be_on_server = l->id[0] != '\0'; /* The reply may get lost. */
 }
 
-static void plan_serving(struct lease *l, bool is_due, bool knows_holder, struct lease_plan *plan)
+static void plan_serving(struct lease *l, bool is_due, struct lease_plan *plan)
 {
     if (l->is_superseded) { /* RENEW changes nothing, and tells when the other registration has ended. */
         if (is_due)
@@ -46,33 +46,25 @@ static void plan_serving(struct lease *l, bool is_due, bool knows_holder, struct
     bool is_lost = !l->is_registered && !l->has_failed;
     bool must_renew = is_due || is_lost || l->has_new_spec;
     if (must_renew)
-        plan_renewal(l, knows_holder, plan);
+        plan_renewal(l, plan);
     if (must_renew || (l->is_registered && l->has_new_reports))
         add(plan, SEND_REPORTS);
 }
 
 static void plan_drain(struct lease *l, struct lease_plan *plan)
 {
-    if (l->names_holder) {
-        add(plan, SEND_DRAIN);
-        if (l->planned_goal == LEASE_DRAINED) /* The first DRAIN does not wait for the owner of the lease. */
-            add(plan, SEND_RENEW);
-    } else {
-        if (l->marks_drains) {
-            plan_renewal(l, false, plan);
-            l->has_marked_drain = true;
-        }
-        add(plan, SEND_DRAIN);
-    }
+    if (!l->names_holder) /* A drain without HOLDER would outlast the next REGISTER. */
+        plan_renewal(l, plan);
+    add(plan, SEND_DRAIN);
+    if (l->planned_goal == LEASE_DRAINED) /* The first DRAIN does not wait for the owner of the lease. */
+        add(plan, SEND_RENEW);
     if (!l->is_superseded)
         add(plan, SEND_REPORTS);
 }
 
-struct lease_plan lease_plan(struct lease *l, bool is_renewal, bool knows_holder)
+struct lease_plan lease_plan(struct lease *l, bool is_renewal)
 {
     struct lease_plan plan = {.n = 0};
-    if (!knows_holder)
-        l->names_holder = l->is_superseded = false;
     bool is_due = is_renewal || l->goal != l->planned_goal;
     if (l->goal != LEASE_SERVED && !(is_due && l->may_be_on_server))
         return plan;
@@ -84,7 +76,7 @@ struct lease_plan lease_plan(struct lease *l, bool is_renewal, bool knows_holder
             add(&plan, SEND_RENEW);
         break;
     case LEASE_SERVED:
-        plan_serving(l, is_due, knows_holder, &plan);
+        plan_serving(l, is_due, &plan);
         break;
     case LEASE_DRAINED:
         plan_drain(l, &plan);
@@ -117,7 +109,7 @@ static enum lease_outcome on_error(struct lease *l, enum lease_request request, 
     if (reply_is_error(reply, "NOLEASE")) {
         forget_registration(l);
         /* After a change of token, the instance is still there, and a client that is stopping must remove it. */
-        l->may_be_on_server = request == SEND_RENEW && l->names_holder && l->goal == LEASE_DRAINED;
+        l->may_be_on_server = request == SEND_RENEW && l->goal == LEASE_DRAINED;
         return OUTCOME_IGNORED;
     }
     if (request == SEND_REGISTER || request == SEND_RENEW)

@@ -61,12 +61,11 @@ struct lease {
     enum lease_goal goal;
     uint32_t renew_timeout_s;           /* the RENEW_TIMEOUT of its REGISTER, or 0 */
     bool has_new_spec, has_new_reports; /* cleared when they are sent */
-    bool marks_drains;                  /* While it is drained, its REGISTER has a SOURCE with SOURCE_STOPPING. */
 
     /* What is known of the server. A client that has listed its predecessor's instances sets the first three. */
     bool may_be_on_server;
-    bool has_marked_drain;        /* It was drained without HOLDER, so it needs DRAIN OFF. */
-    bool names_holder;            /* The latest REGISTER had HOLDER, so the other requests have it too. */
+    bool has_marked_drain;        /* Its SOURCE has SOURCE_STOPPING, so it needs DRAIN OFF. */
+    bool names_holder;            /* It is registered with `holder`, which a predecessor's instance may lack. */
     bool is_registered;           /* The server has accepted the spec on this connection. */
     bool is_superseded;           /* Another client has registered the ID. */
     bool has_failed;              /* A request of the latest plan that had any has failed. */
@@ -80,8 +79,8 @@ struct lease_plan {
 };
 
 /* Returns the requests to send now, and assumes that the caller sends them. Without `is_renewal`, that is only what has
- * changed; a request that has failed waits for the next renewal. `knows_holder` is false for a server of 1.0. */
-struct lease_plan lease_plan(struct lease *l, bool is_renewal, bool knows_holder);
+ * changed; a request that has failed waits for the next renewal. */
+struct lease_plan lease_plan(struct lease *l, bool is_renewal);
 /* Applies the reply to a planned request. Pass the replies in order. */
 enum lease_outcome lease_on_reply(struct lease *l, enum lease_request request, const struct reply *reply);
 /* Returns the longest time between renewals of a registered instance. A third of the lease lets two renewals be lost,

@@ -15,7 +15,7 @@ struct lease_round {
         enum lease_request request;
     } sent[FLUSH_AT + LEASE_PLAN_MAX + 2 * LEASE_REPORTS_MAX];
     size_t n_sent;
-    bool knows_holder, has_success;
+    bool has_success;
     struct err trouble; /* an error that concerns the server or the token rather than one instance */
 };
 
@@ -54,7 +54,7 @@ static size_t encode(struct lease_client *c, struct lease *l, enum lease_request
 
 static void queue(struct lease_round *r, struct lease *l, bool is_renewal)
 {
-    const struct lease_plan plan = lease_plan(l, is_renewal, r->knows_holder);
+    const struct lease_plan plan = lease_plan(l, is_renewal);
     for (size_t i = 0; i < plan.n; i++) {
         for (size_t n = encode(r->owner, l, plan.requests[i], &r->requests); n > 0; n--) {
             r->sent[r->n_sent].lease = l;
@@ -119,7 +119,6 @@ static int run_pass(struct lease_round *r, bool is_wanted, bool is_renewal, stru
 
 static int run_round(struct lease_round *r, bool is_renewal, struct err *e)
 {
-    r->knows_holder = client_may_use(&r->owner->client, FEATURE_HOLDER);
     int rc = r->owner->callbacks->prepare(r->owner, is_renewal, e);
     if (rc == 0)
         rc = run_pass(r, true, is_renewal, e);
@@ -236,7 +235,7 @@ int lease_client_sync(struct lease_client *c, struct err *e)
 static const char *served_holder(const struct lease_client *c)
 {
     LIST_FOR_EACH (const struct lease, l, &c->leases, link)
-        if (l->goal == LEASE_SERVED && l->may_be_on_server && l->names_holder)
+        if (l->goal == LEASE_SERVED && l->may_be_on_server)
             return l->holder;
     return NULL;
 }
@@ -249,7 +248,7 @@ int lease_client_tend(struct lease_client *c, struct err *e)
         return 0;
     c->heartbeat_ms = UINT64_MAX;
     const char *holder = served_holder(c);
-    if (holder == NULL || c->client.feature_level < FEATURE_HEARTBEAT)
+    if (holder == NULL)
         return 0;
     struct reply reply;
     uint64_t sent_ms = clock_mono_ms();

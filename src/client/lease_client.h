@@ -28,7 +28,7 @@ struct lease_callbacks {
     /* Starts each lease_client_sync. May add leases, change goals, and send requests of its own. Returns 0, or an error
      * after which the next server is tried. */
     int (*prepare)(struct lease_client *c, bool is_renewal, struct err *e);
-    /* Appends REGISTER, with l->holder if l->names_holder. */
+    /* Appends REGISTER, with l->holder. */
     void (*encode_register)(struct lease_client *c, struct lease *l, struct buf *requests);
     /* Appends the REPORT requests, and returns their number. NULL if the client runs no checks. */
     size_t (*encode_reports)(struct lease_client *c, struct lease *l, bool only_failures, struct buf *requests);

@@ -340,6 +340,11 @@ const char *cluster_name_holder(const struct cluster *c)
     return session_status(c->membership)->refused_by;
 }
 
+const char *cluster_unsupported_node(const struct cluster *c)
+{
+    return cluster_store_unsupported_node(c->store);
+}
+
 void cluster_status(const struct cluster *c, struct cluster_status *out)
 {
     *out = (struct cluster_status){.is_stale = cluster_is_stale(c), .is_full = c->ctx.full_ms != 0};

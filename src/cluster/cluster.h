@@ -130,6 +130,9 @@ bool cluster_is_leader(const struct cluster *c);
 bool cluster_is_superseded(const struct cluster *c);
 /* Returns the address of the running process that has kept this node's name, or NULL if this one was not refused. */
 const char *cluster_name_holder(const struct cluster *c);
+/* Returns the name of a node whose release is too old for this process to join the cluster, or NULL. The process has
+ * then written nothing, and must exit. */
+const char *cluster_unsupported_node(const struct cluster *c);
 /* Reclaims the node name after another process that had taken it has exited. Must be called before cluster_begin learns
  * of that process. */
 void cluster_reclaim_name(struct cluster *c, uint64_t wall_us);

@@ -125,7 +125,7 @@ static void add_addresses(const char *list, struct ns_addresses *out)
 }
 
 struct candidate {
-    uint64_t order; /* The lowest are chosen. */
+    uint32_t order; /* The lowest are chosen. */
     const char *addresses;
 };
 
@@ -156,13 +156,11 @@ void ns_address_choose(const char *own_offer, const struct node_list *nodes, str
     for (const struct owner *node = nodes->self; node != NULL; node = node->next) {
         const char *offer = node == nodes->self ? own_offer : node->ns_offer;
         /* A hash spreads the choice over sites whose nodes have similar names. */
-        uint64_t order = (uint32_t)hash_text(node->name, 0);
+        uint32_t order = (uint32_t)hash_text(node->name, 0);
         if (!node->is_live && node != nodes->self)
             continue;
         if (offer[0] == best)
             consider(chosen, (struct candidate){order, offer});
-        else if (offer[0] == '\0' && best == '0' + RANK_BEST) /* A node of 1.0 probably listens as the others do. */
-            consider(chosen, (struct candidate){order + UINT32_MAX, node->host});
     }
     for (size_t i = 0; i < SERVERS_MAX && chosen[i].addresses != NULL; i++)
         add_addresses(chosen[i].addresses, out);

@@ -245,17 +245,6 @@ static int check_anonymous(const struct config *current, const struct config *ne
     return 0;
 }
 
-/* An older node would reject the settings as a whole, and would not serve the virtual names. */
-static int check_features(const struct server *s, const struct ini_file *shared, struct err *e)
-{
-    if (nodes_may_use(s->node.nodes, FEATURE_VIRTUAL))
-        return 0;
-    for (const struct ini_section *section = shared->first; section != NULL; section = section->next)
-        if (section->section == &service_section && ini_value(section, "virtual") != NULL)
-            return ini_error(section, "virtual", e, "all nodes of the cluster must first be upgraded to 1.1");
-    return 0;
-}
-
 /* Returns an error if a virtual address is that of one of the `n` listeners, which is certainly a mistake. */
 static int check_listeners(const struct config *c, const struct config_listen *all, size_t n, struct err *e)
 {
@@ -338,8 +327,6 @@ static int propose(struct server *s, const struct shared_request *q, struct prop
         rc = err_set_code(e, ERR_NOMEM);
     if (rc == 0)
         rc = check_rights_syntax(p->ini, e);
-    if (rc == 0)
-        rc = check_features(s, p->ini, e);
     if (rc == 0)
         rc = try_load(s, p, q, e);
     if (rc == 0)

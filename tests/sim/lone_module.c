@@ -245,7 +245,7 @@ static void on_emit(void *arg, enum module_event event)
 
 static void on_shut_down(void *arg, enum stop_reason reason)
 {
-    must(reason == STOP_SUPERSEDED);
+    must(reason == STOP_SUPERSEDED || reason == STOP_FAILED);
     TRACE(TOPIC_DAEMON, "shuts down");
     module_world.lifecycle.upgrade = UPGRADE_HANDED_OVER; /* This stops the module, as the exit would. */
 }

@@ -87,9 +87,9 @@ static void trace_request(struct lone_node *n, const struct peer_address *to, co
         trace(&n->trace, TOPIC_SEND, "%s: verdict %s, serial %" PRIu64, to->node, status, q->serial);
         break;
     case PEER_STATE:
-        trace(&n->trace, TOPIC_SEND, "%s: state %s/%s %s at %s%s%s%s", to->node, q->service, q->id, status,
-              lone_node_format_revision(n, q->value, text), q->status == CHECK_CRITICAL ? ", " : "",
-              q->status == CHECK_CRITICAL ? failure_kind_name(q->failure) : "", q->finding != 0 ? ", fast" : "");
+        trace(&n->trace, TOPIC_SEND, "%s: state %s/%s %s at %s%s%s", to->node, q->service, q->id, status,
+              lone_node_format_revision(n, q->value, text), q->finding != 0 ? ", " : "",
+              q->finding != 0 ? finding_rules[q->finding].name : "");
         break;
     case PEER_FAILED:
         trace(&n->trace, TOPIC_SEND, "%s: %s is %s", to->node, q->id, q->value != 0 ? "silent" : "failing");

@@ -382,7 +382,7 @@ static void run_features(void)
     const struct node_list *list = cluster_nodes(node.cluster);
     struct buf text = {0};
     buf_printf(&text, " level %" PRIu32, nodes_feature_level(list));
-    print_flag(&text, nodes_may_use(list, FEATURE_REPORT_FAILURE), "report-failure");
+    print_flag(&text, nodes_may_use(list, FEATURE_BASELINE), "baseline");
     print_result(&text);
 }
 
@@ -866,10 +866,7 @@ static void run_from(void)
     } else {
         q.status = (uint8_t)check_status_parse(words[4]);
         q.value = lone_node_parse_revision(&node, words[5]);
-        q.failure = failure_kind_parse(words[6]);
-        if (q.failure == FAILURE_NONE)
-            q.failure = FAILURE_TIMEOUT;
-        q.serial = is_word(7, "fast");
+        q.finding = finding_parse(words[6]);
     }
     if (strchr(words[3], '/') != NULL) {
         q.service = names.service;
@@ -1013,7 +1010,7 @@ static const struct script_command {
     {"peer", run_peer, false},    /* peer NODE|* replies | refuses | hangs | silent | ERROR */
     {"result", run_result, true}, /* result PATTERN STATUS [OUTPUT]: ends the running probes */
     /* from NODE probe|takeover PATH CHECK [index= address=] | verdict STATUS |
-     *           state PATH STATUS REVISION [error|refused|timeout [fast]] |
+     *           state PATH STATUS REVISION [FINDING] |
      *           failed NODE [silent] | ping [clock=SECONDS-AHEAD | value=] | relayed | heard PATH;
      * all with [serial= times=] */
     {"from", run_from, true},

@@ -195,7 +195,7 @@ static void begin_round(struct world_client *c)
     if (is_renewal)
         c->due_ms = now_ms(c) + RENEW_MS;
     c->first_id = world_request_ids(c->world, PIPELINE_MAX);
-    const struct lease_plan plan = lease_plan(&c->lease, is_renewal, true);
+    const struct lease_plan plan = lease_plan(&c->lease, is_renewal);
     for (size_t k = 0; k < plan.n; k++)
         submit_planned(c, plan.requests[k]);
     arm_at(c, &c->timer, c->n_sent > 0 ? now_ms(c) + RENEW_MS : c->due_ms);

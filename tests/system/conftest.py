@@ -198,15 +198,9 @@ def old_releases():
 
 
 @pytest.fixture
-def release_1_0(old_releases):
-    """The directory with the programs of 1.0.0."""
-    return os.path.join(old_releases, "1.0.0")
-
-
-@pytest.fixture
-def release_1_1(old_releases):
-    """The directory with the programs of 1.1.0."""
-    return os.path.join(old_releases, "1.1.0")
+def previous_release(old_releases):
+    """The directory with the programs of 1.2.0."""
+    return os.path.join(old_releases, "1.2.0")
 
 
 @pytest.fixture

@@ -9,7 +9,6 @@
 
 #include "base/hash.h"
 #include "base/log.h"
-#include "base/must.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
@@ -59,7 +58,7 @@ static struct agent_lease *lease_get(struct leases *l, const char *service, cons
         return a;
     a = xcalloc(1, sizeof(*a));
     strcpy(a->service, service);
-    a->lease = (struct lease){.service = a->service, .marks_drains = true};
+    a->lease = (struct lease){.service = a->service};
     strcpy(a->lease.id, id);
     strcpy(a->lease.holder, l->manifest->suffix); /* It outlasts a restart, as the registrations do. */
     map_insert(&l->by_key, &a->node, key);
@@ -192,20 +191,10 @@ static void on_outcome(struct lease_client *c, struct lease *lease, enum lease_o
 
 /* ── requests ── */
 
-static void omit_host(struct spec_input *in, const void *unused)
-{
-    in->host_name = in->host_address = NULL;
-}
-
 static void encode_register(struct lease_client *c, struct lease *lease, struct buf *requests)
 {
     const struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
-    struct instance_spec *older = NULL;
-    if (!CONTAINER_OF(c, struct leases, client)->knows_host_name)
-        must(xcheck_code(spec_edit(a->spec, omit_host, NULL, &older, NULL)) == 0);
-    const char *holder = lease->names_holder ? lease->holder : NULL;
-    spec_request_encode(requests, a->service, older != NULL ? older : a->spec, NULL, holder, false);
-    spec_unref(older);
+    spec_request_encode(requests, a->service, a->spec, NULL, lease->holder, false);
 }
 
 static size_t encode_reports(struct lease_client *c, struct lease *lease, bool only_failures, struct buf *requests)
@@ -223,8 +212,6 @@ static size_t encode_reports(struct lease_client *c, struct lease *lease, bool o
         char position[sizeof("65535")];
         *decimal_put(position, (uint16_t)(k + 1)) = '\0';
         stated.check = position;
-        if (!client_may_use(&c->client, FEATURE_REPORT_FAILURE))
-            check_report_downgrade(&stated);
         struct report_command command;
         size_t argc = report_command_init(&command, a->service, a->lease.id, &stated);
         client_encode(requests, command.argv, argc);
@@ -309,11 +296,6 @@ static int set_goals(struct lease_client *c, bool is_renewal, struct err *e)
         if (rc != 0)
             return rc;
     }
-    bool knows_host_name = client_may_use(&c->client, FEATURE_HOST_NAME);
-    if (knows_host_name != l->knows_host_name)
-        MAP_FOR_EACH (struct agent_lease, a, &l->by_key, node)
-            a->lease.has_new_spec |= a->spec != NULL;
-    l->knows_host_name = knows_host_name;
     l->probing_ms = 0;
     MAP_FOR_EACH (struct agent_lease, a, &l->by_key, node)
         a->lease.goal = a->item != NULL ? update_wanted(a) : goal_of_unwanted(l, a, is_renewal);

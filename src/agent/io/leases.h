@@ -16,7 +16,6 @@ struct leases {
     char surveyed[AGENT_SUFFIX_LEN + 1]; /* the suffix whose instances have been listed */
     uint64_t n_crashes_seen;             /* manifest_crashes.n_added of the previous manifest */
     uint64_t probing_ms;                 /* spent in this round */
-    bool knows_host_name;                /* The server has FEATURE_HOST_NAME. */
 };
 
 /* The last two arguments are those of lease_client_init. */

@@ -131,8 +131,7 @@ enum command_outcome command_silence(struct command_call *call)
     request.duration = call->argv[2].text;
     if (call->argc > 3)
         request.note = call->argv[3].text;
-    call->event = (struct event){.type = EVENT_SYNC};
     if (notify_request_silence(s->notify, s->registry, &request, s->time, &call->event, &e) != 0)
         return command_fail_err(call, &e);
-    return call->event.type == EVENT_SILENCE ? COMMAND_EVENT : command_ok(call);
+    return COMMAND_EVENT;
 }

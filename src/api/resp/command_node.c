@@ -82,7 +82,7 @@ static enum peer_kind kind_of(const struct command_call *call)
 }
 
 /* Passes another node's health message to the cluster, and acknowledges it with 0. The arguments are: PEER <number>
- * <kind> <service> <id> <node> <serial> <value> <status> <failure> */
+ * <kind> <service> <id> <node> <serial> <value> <status> <unused> */
 static enum command_outcome receive_health(struct command_call *call, enum peer_kind kind)
 {
     const struct resp_arg *argv = call->argv;
@@ -93,9 +93,6 @@ static enum command_outcome receive_health(struct command_call *call, enum peer_
     if (!has_serial || !has_value)
         return command_fail(call, ERR_BADARG, "the serial and the value of a health message must be numbers");
     message.status = (uint8_t)check_status_parse(argv[8].text);
-    message.failure = failure_kind_parse(argv[9].text);
-    if (message.failure == FAILURE_NONE)
-        message.failure = FAILURE_TIMEOUT; /* The kind with the least effect. */
     if (!call->server->cluster->receive(call->server->cluster->arg, &message))
         return command_fail(call, ERR_UNAVAILABLE, "this node has restarted and has not joined the cluster yet");
     resp_int(&call->reply, 0);

@@ -196,12 +196,11 @@ static enum command_outcome describe_clients(struct command_call *call)
 static enum command_outcome submit(struct command_call *call, enum token_action action)
 {
     const struct actor *actor = &call->client->access.actor;
-    bool has_author = actor_is_named(actor) && nodes_may_use(command_nodes_of(call), FEATURE_CREDENTIAL);
     const struct token_request q = {.action = action,
                                     .name = call->argv[2].text,
                                     .hash = call->argc > 3 ? call->argv[3].text : NULL,
                                     .rights = call->argc > 4 ? call->argv[4].text : NULL,
-                                    .author = has_author ? actor->token : NULL,
+                                    .author = actor_is_named(actor) ? actor->token : NULL,
                                     .wall_us = call->server->time->wall_us};
 
     call->event = (struct event){.type = EVENT_TOKEN, .actor = actor, .u.token = q};

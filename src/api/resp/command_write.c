@@ -377,10 +377,6 @@ static const char *authorized_host(struct command_call *call)
 
     if (!(is_own && access_may_write_some(client)) && !command_authorize(call, RIGHT_WRITE, NULL))
         return NULL;
-    if (strchr(host, '@') != NULL && !nodes_may_use(command_nodes_of(call), FEATURE_OWN_HOST)) {
-        command_fail(call, ERR_BADARG, OWN_HOST_TOO_NEW);
-        return NULL;
-    }
     if (host[0] == '@' && !is_seen_at(client, host + 1)) {
         command_fail(call, ERR_BADARG,
                      "the server sees this host as %s; if no other host with this token shares that address, "

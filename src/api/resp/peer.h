@@ -51,7 +51,6 @@ struct proxy_request {
         uint64_t finding; /* PEER_STATE: an enum finding, or 0 if the status says all */
     };
     uint64_t value;            /* see enum peer_kind */
-    enum failure_kind failure; /* the kind of a critical PEER_STATE */
     const struct actor *actor; /* the client that sent the request, or NULL */
 };
 

@@ -64,7 +64,8 @@ static void write_health(struct resp_writer *w, uint32_t number, const struct pr
     write_number(w, q->serial);
     write_number(w, q->value);
     resp_text(w, check_status_name(q->status));
-    resp_text(w, failure_kind_name(q->failure));
+    /* Only a node of 1.2 reads this. Any other word could make it take a failed instance for a slow one. */
+    resp_text(w, "error");
 }
 
 static void write_report(struct resp_writer *w, uint32_t number, const struct proxy_request *q)

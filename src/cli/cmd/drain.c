@@ -102,10 +102,7 @@ static int drain_self(struct cli *cli, const struct drain_request *request, stru
     if (status != CLI_OK)
         return status;
     client_local_address(&c, host + 1);
-    bool is_known = client_may_use(&c, FEATURE_OWN_HOST);
     client_close(&c);
-    if (!is_known)
-        return cli_fail(CLI_REFUSED, "--self needs release 1.1 on all servers");
     status = cli_request(cli, argv, request->reason != NULL ? 4 : 3, REPLY_NUMBER, out);
     if (status == CLI_OK && out->number == 0)
         cli_fail(CLI_OK, "warning: this host %s with this token",

@@ -26,7 +26,7 @@ static void write_table(const struct reply *silences, struct buf *out)
         int64_t remaining_ms = reply_field_number(silence, "remaining_ms", 0);
         screen_cell(&t, reply_field_text(silence, "service", "?"));
         screen_cell(&t, duration_format_approx(screen_whole_seconds_ms(remaining_ms), remaining));
-        bool is_unsaved = reply_field(silence, "saved") != NULL && !reply_field_is_true(silence, "saved");
+        bool is_unsaved = !reply_field_is_true(silence, "saved");
         screen_cell(&t, is_unsaved ? "(not saved)" : reply_field_text(silence, "author", ""));
         screen_cell(&t, reply_field_text(silence, "note", ""));
     }

@@ -74,7 +74,7 @@ static int list(struct cli *cli)
     struct reply tokens;
     struct buf out = {0};
     int status = cli_request_unchecked(cli, (const char *const[]){"TOKEN", "LIST", "USAGE"}, 3, &tokens);
-    if (status == CLI_OK && tokens.type != REPLY_LIST) { /* The server may be of release 1.0, or the reply too large. */
+    if (status == CLI_OK && tokens.type != REPLY_LIST) { /* The reply may be too large. */
         reply_fini(&tokens);
         status = fetch_list(cli, &tokens);
     }

@@ -202,7 +202,7 @@ static uint8_t parse_record_types(const struct reply *types)
     return flags;
 }
 
-/* Sets i->records from the field "records", which is NULL if the server lacks it. */
+/* Sets i->records from the field "records". */
 static void parse_records(const struct reply *field, struct catalog_instance *i)
 {
     char label[LISTED_LABEL_SIZE];
@@ -211,11 +211,9 @@ static void parse_records(const struct reply *field, struct catalog_instance *i)
     for (size_t name = 0; name < listed_count(i->spec); name++) {
         if (!listed_label(i->spec, name, label))
             continue;
-        const struct reply *types = field != NULL ? reply_field(field, label) : NULL;
+        const struct reply *types = reply_field(field, label);
         if (types != NULL)
-            i->records[name] = parse_record_types(types);
-        if (types != NULL || field == NULL)
-            i->records[name] |= CATALOG_PUBLISHED;
+            i->records[name] = CATALOG_PUBLISHED | parse_record_types(types);
     }
 }
 
@@ -238,7 +236,7 @@ int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal
     out->is_served = reply_field_is_true(map, "served");
     int64_t srv_weight = reply_field_number(map, "srv_weight", 0);
     out->srv_weight = srv_weight > 0 && srv_weight <= UINT16_MAX ? (uint16_t)srv_weight : out->spec->weight;
-    parse_records(reply_field(map, "records"), out);
+    parse_records(reply_field_list(map, "records"), out);
     return 0;
 }
 

@@ -24,8 +24,7 @@ struct catalog_instance {
     bool has_host;    /* Its addresses are those of a host name. */
     uint16_t srv_weight;
     /* Owned. For each of the spec's listed names, the flags of the records that the server gives the instance there.
-     * Where the server does not say, as in version 1.0 or for a name that is not published, a served instance has
-     * all. */
+     * In a name that is not published, a served instance has all. */
     uint8_t *records;
     unsigned ordinal; /* numbers the copies of an instance whose host name has several addresses, from 0 */
 };

@@ -205,19 +205,6 @@ static int compare_members(const void *a, const void *b)
     return (x->instance > y->instance) - (x->instance < y->instance);
 }
 
-static int compare_id(const void *key, const void *item)
-{
-    const struct catalog_instance *i = item;
-    char id[INSTANCE_ID_MAX + 1];
-    return strcmp(key, label_fold(i->spec->id, id));
-}
-
-/* Returns true if the normalized label is the ID of one of the service's instances. */
-static bool is_id(const struct catalog_service *s, const char *folded)
-{
-    return bsearch(folded, s->instances, s->n, sizeof(*s->instances), compare_id) != NULL;
-}
-
 static struct zone_member member_of(const struct catalog_instance *i, unsigned records)
 {
     return (struct zone_member){.instance = i, .port = i->spec->port, .records = records};
@@ -274,8 +261,8 @@ static const struct group_kind {
 
 /* Stores a member in `out` for each of the instance's tags or named ports, as `kind` says, that has it in the zone.
  * Returns their number. */
-static size_t collect_members(const struct format_run *f, const struct catalog_service *s,
-                              const struct catalog_instance *i, const struct group_kind *kind, struct zone_member *out)
+static size_t collect_members(const struct format_run *f, const struct catalog_instance *i,
+                              const struct group_kind *kind, struct zone_member *out)
 {
     size_t n = 0;
     for (size_t name = LISTED_FIRST_TAG; name < listed_count(i->spec); name++) {
@@ -291,7 +278,7 @@ static size_t collect_members(const struct format_run *f, const struct catalog_s
             m.original = i->spec->more->tags[name - LISTED_FIRST_TAG];
         /* BIND rejects a zone in which the owner of an address record is not a host name. */
         bool is_host_name = strpbrk(m.label, TAG_SYMBOLS) == NULL;
-        if (is_host_name && !is_id(s, m.label)) /* A server of version 1.0 does not say that an ID takes precedence. */
+        if (is_host_name)
             out[n++] = m;
     }
     return n;
@@ -324,7 +311,7 @@ static void write_groups(struct format_run *f, const struct catalog_service *s, 
     struct zone_member *members = xcalloc(cap, sizeof(*members));
     size_t n = 0;
     for (size_t i = 0; i < s->n; i++)
-        n += collect_members(f, s, &s->instances[i], kind, members + n);
+        n += collect_members(f, &s->instances[i], kind, members + n);
     qsort(members, n, sizeof(*members), compare_members);
     size_t first = 0;
     while (first < n) {

@@ -14,7 +14,7 @@ struct static_records { /* initially zero */
 };
 
 /* Reads the records of `domain`. Returns 0, an error of client_call or reply_to_error, or ERR_NOTFOUND with the
- * reason if the server is older, does not serve the domain or denies the token. Always call static_records_fini. */
+ * reason if the server does not serve the domain or denies the token. Always call static_records_fini. */
 int static_records_read(struct client *c, const char *domain, struct static_records *out, struct err *e) MUST_CHECK;
 void static_records_fini(struct static_records *r);
 /* Returns true if a static name, a delegation or a DNAME hides a relative, lower-case registered name. */

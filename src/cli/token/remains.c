@@ -110,9 +110,7 @@ int token_handle_remains(struct cli *cli, const struct token_args *args, struct 
         int status = cli_request_unchecked(cli, (const char *const[]){"TOKEN", "REMAINS", args->name}, 3, &items);
         if (status != CLI_OK) /* An admin may have revoked their own token. */
             return fail_to_list(args, "repeat the command with a valid admin token");
-        if (reply_is_error(&items, "BADARG"))
-            status = fail_to_list(args, "the server is older than 1.1");
-        else if (items.type != REPLY_LIST)
+        if (items.type != REPLY_LIST)
             status = fail_to_list(args, items.type == REPLY_ERROR ? items.text : "unexpected reply");
         else if (items.n > 0)
             status = handle_batch(cli, args, &items, j);
@@ -221,7 +219,7 @@ static int confirm_leases(struct cli *cli, const struct token_args *args)
         return status;
     if (reply_is_unavailable(&leases)) {
         status = cli_fail(CLI_REFUSED, "token create failed: %s", leases.text);
-    } else if (leases.n > 0) { /* An older server has no such list. The replacement reports any other error. */
+    } else if (leases.n > 0) { /* The replacement reports any other error. */
         cli_fail(CLI_OK,
                  "these instances leave DNS when their leases end, unless a client renews them with a valid token:");
         for (size_t i = 0; i < leases.n; i++)

@@ -323,7 +323,7 @@ static int merge_item(struct virtual_table *t, const struct reply *item, struct 
     bool is_valid = parse_head(reply_field_text(item, "name", ""), reply_field_text(item, "address", ""), &v);
     for (size_t i = 0; is_valid && i < targets->n; i++) {
         const struct reply *target = &targets->items[i];
-        bool is_up = reply_field(target, "up") == NULL || reply_field_is_true(target, "up"); /* 1.1 does not say. */
+        bool is_up = reply_field_is_true(target, "up");
         is_valid = add_target(&v, reply_field_text(target, "address", ""),
                               (uint64_t)reply_field_number(target, "weight", 0), is_up);
     }

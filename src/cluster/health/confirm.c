@@ -434,8 +434,7 @@ static bool delegate(void *arg, const struct suspicion_task *task)
         return false;
     q.kind = PEER_SUSPICION;
     q.value = task->action == SUSPICION_RAISE;
-    if (nodes_may_use(liveness_node_list(c->deps.membership), FEATURE_HEARTBEAT))
-        message_send(c->deps.membership, node_of_owner(c->deps.membership, i->owner), q);
+    message_send(c->deps.membership, node_of_owner(c->deps.membership, i->owner), q);
     return true;
 }
 

@@ -65,7 +65,6 @@ struct overlay *overlay_new(const struct shared_health_deps *deps)
     o->deps = *deps;
     o->ctx = deps->ctx;
     o->registry = core_deps(deps->core)->registry;
-    registry_set_nodes(o->registry, liveness_node_list(deps->membership));
     stand_ins_init(&o->stand_ins, &o->deps);
     o->clients.deps = &o->deps;
     return o;
@@ -184,24 +183,19 @@ static const struct report *find_report(const struct overlay *o, const struct in
     return r;
 }
 
-/* Builds a PEER_STATE. An older node reads any finding as a failure that applies only if the service can spare the
- * instance, and a timeout as one that must not empty the service. */
+/* Builds a PEER_STATE. */
 static struct proxy_request describe_verdict(const struct instance *i, struct verdict v)
 {
     struct proxy_request q = {.kind = PEER_STATE, .service = i->service->name, .id = i->spec->id, .value = i->revision};
     q.status = v.state == STATE_WARNING ? CHECK_WARNING : CHECK_PASSING;
     if (finding_is_notable(v.finding))
         q.finding = v.finding;
-    if (v.finding < FINDING_FAILING)
-        return q;
-    q.status = CHECK_CRITICAL;
-    q.failure = finding_rules[v.finding].grade == GRADE_DOWN ? FAILURE_ERROR : FAILURE_TIMEOUT;
-    if (v.finding == FINDING_REFUSED)
-        q.failure = FAILURE_REFUSED;
+    if (v.finding >= FINDING_FAILING)
+        q.status = CHECK_CRITICAL;
     return q;
 }
 
-/* The inverse of describe_verdict. In place of a finding, an older node sends 1 for a failure that has just begun. */
+/* The inverse of describe_verdict. */
 static struct verdict read_verdict(const struct proxy_request *q)
 {
     enum finding finding = q->finding < N_FINDINGS ? (enum finding)q->finding : FINDING_NONE;
@@ -209,10 +203,6 @@ static struct verdict read_verdict(const struct proxy_request *q)
         return NO_VERDICT;
     if (q->status != CHECK_CRITICAL)
         return verdict_of(q->status == CHECK_WARNING ? STATE_WARNING : STATE_PASSING, finding);
-    if (q->finding == 1)
-        finding = q->failure == FAILURE_REFUSED ? FINDING_REFUSED : FINDING_FAILING;
-    else if (q->finding == 0 && q->failure == FAILURE_TIMEOUT)
-        finding = FINDING_NO_REPLY;
     return verdict_of(STATE_CRITICAL, finding);
 }
 

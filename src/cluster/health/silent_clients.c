@@ -52,10 +52,9 @@ static unsigned count_failed_nodes(const struct membership *m)
 
 void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64_t settling_ms)
 {
-    const struct node_list *nodes = liveness_node_list(s->deps->membership);
     bool has_working_peer = cluster_store_progress(s->deps->store).relay != NULL; /* The clients renew there. */
-    bool is_down = lacks_etcd && !has_working_peer && nodes_may_use(nodes, FEATURE_PEER_HEARD);
-    bool is_full = s->deps->ctx->full_ms != 0 && nodes_may_use(nodes, FEATURE_GRADES);
+    bool is_down = lacks_etcd && !has_working_peer;
+    bool is_full = s->deps->ctx->full_ms != 0;
     bool was_listening = s->is_listening;
     s->is_listening = is_down || is_full;
     if (!s->is_listening)

@@ -21,7 +21,7 @@ void clock_receive(struct node *from, uint64_t wall_ms)
 {
     struct peer_clock *c = &from->clock;
     uint64_t now_ms = from->membership->ctx->now_ms;
-    bool is_valid = wall_ms != 0 && wall_ms <= INT64_MAX / 2000; /* A node of 1.0 sends 0. */
+    bool is_valid = wall_ms != 0 && wall_ms <= INT64_MAX / 2000;
     if (!is_valid || now_ms - c->received_ms < JITTER_MS)
         return;
     int64_t origin_ms = (int64_t)wall_ms - (int64_t)now_ms;

@@ -74,12 +74,39 @@ void copies_update_feature_level(struct membership *m)
     const struct key_copy *named = find_copy(m, m->older_node);
     if (named != NULL && named->feature_level < FEATURE_LEVEL_OWN)
         return;
-    if (oldest != NULL)
+    if (level < FEATURE_LEVEL_OLDEST)
+        context_log(m->ctx, LOG_LEVEL_WARN, "features_limited", oldest,
+                    "a node older than " FEATURE_RELEASE_OLDEST
+                    " gives wrong answers beside this one; upgrade it, or stop and forget it");
+    else if (oldest != NULL)
         context_log(m->ctx, LOG_LEVEL_WARN, "features_limited", oldest,
                     "some features stay off until all nodes of older releases are upgraded or forgotten");
     else if (m->older_node[0] != '\0')
         context_log(m->ctx, LOG_LEVEL_INFO, "features_enabled", "", "no node runs an older release any more");
     CSTR_COPY(m->older_node, cstr_or_empty(oldest));
+}
+
+bool copies_find_unsupported(const struct membership *m, const struct etcd_range_result *copies,
+                             char out[NODE_NAME_MAX + 1])
+{
+    size_t name_at = m->ctx->prefix_len + strlen(KEY_HOLDERS);
+    bool is_found = false;
+    for (size_t i = 0; i < copies->n; i++) {
+        const struct etcd_kv *kv = &copies->kvs[i];
+        char scratch[FIELDS_SHORT_MAX], name[NODE_NAME_MAX + 1];
+        struct node_value value;
+        if (kv->key_len <= name_at || !node_parse_key(kv, scratch, &value))
+            continue;
+        if (value.oldest_level >= FEATURE_LEVEL_OLDEST)
+            return false;
+        CSTR_COPY_N(name, kv->key + name_at, kv->key_len - name_at);
+        bool is_stopped_predecessor = strcmp(name, m->self->name) == 0 && !m->ctx->options.replaces;
+        if (value.feature_level < FEATURE_LEVEL_OLDEST && node_name_is_valid(name) && !is_stopped_predecessor) {
+            strcpy(out, name);
+            is_found = true;
+        }
+    }
+    return is_found;
 }
 
 const char *copy_token(const struct membership *m, const char *name)

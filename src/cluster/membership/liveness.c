@@ -71,8 +71,11 @@ void liveness_init(struct membership *m)
 {
     const struct owner *self = &m->self->owner;
     node_set_host(m->self, m->ctx->options.address);
-    m->node_list = (struct node_list){
-        .self = self, .find = find_owner, .report = report_owner, .set_reads_consul = set_reads_consul};
+    m->node_list = (struct node_list){.self = self,
+                                      .find = find_owner,
+                                      .report = report_owner,
+                                      .set_reads_consul = set_reads_consul,
+                                      .feature_level = FEATURE_LEVEL_OLDEST};
     m->node_list.is_one_host = strcmp(self->host, "127.0.0.1") == 0 || strcmp(self->host, "::1") == 0;
 }
 

@@ -19,6 +19,7 @@ static const struct record_field rows[] = {
     {"incarnation", offsetof(struct node_value, incarnation), true},
     {"staleness_ms", offsetof(struct node_value, staleness_ms), true},
     {"feature_level", offsetof(struct node_value, feature_level), true},
+    {"oldest_level", offsetof(struct node_value, oldest_level), true},
     {"clock_ahead_s", offsetof(struct node_value, clock_ahead_s), true},
     {"clock_behind_s", offsetof(struct node_value, clock_behind_s), true},
     {"ns_offer", offsetof(struct node_value, ns_offer), false},
@@ -212,6 +213,7 @@ void node_format_own_key(const struct membership *m, struct buf *out)
                                      .incarnation = m->session.status.incarnation,
                                      .staleness_ms = m->timing.announced_ms,
                                      .feature_level = FEATURE_LEVEL_OWN,
+                                     .oldest_level = FEATURE_LEVEL_OLDEST,
                                      .clock_ahead_s = skew_s > 0 ? (uint64_t)skew_s : 0,
                                      .clock_behind_s = skew_s < 0 ? (uint64_t)-skew_s : 0};
     fields_format(rows, N_ROWS, &value, out);

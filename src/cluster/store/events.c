@@ -121,7 +121,6 @@ static int apply_instance(struct cluster_store *s, struct key *k, const struct r
         .spec = r->spec,
         .state = r->state,
         .finding = r->finding,
-        .is_disguised = r->is_disguised,
         .health_reason = r->health_reason,
         .drains = r->drains,
         .has_passed = r->has_passed,

@@ -109,8 +109,6 @@ static void write_instance(const struct store_op *op, const char *owner, struct 
     };
     if (finding_is_notable(op->finding))
         h.finding = finding_rules[op->finding].name;
-    if (op->is_disguised)
-        h.state = instance_state_name(op->state == STATE_CRITICAL ? STATE_PASSING : STATE_CRITICAL);
     if (op->state == STATE_CRITICAL && op->owner != NULL && op->owner->is_down)
         h.reason = NODE_DOWN_REASON;
     else if (op->state == STATE_CRITICAL && op->has_lost_address)
@@ -151,7 +149,7 @@ static bool find_state(const char *name, uint8_t *out)
     return false;
 }
 
-/* Reads the finding. If that contradicts the state, the state is meant for older nodes, and is replaced. */
+/* Reads the finding. It overrules a state that contradicts it, which 1.2 has stored for nodes without grades. */
 static void read_finding(const char *name, struct record *out)
 {
     enum finding finding = finding_parse(name);
@@ -159,8 +157,8 @@ static void read_finding(const char *name, struct record *out)
     if (finding == FINDING_NONE || (!is_critical && !instance_state_is_healthy(out->state)))
         return;
     out->finding = (uint8_t)finding;
-    out->is_disguised = is_critical != (finding >= FINDING_FAILING);
-    if (out->is_disguised)
+    bool is_contradicted = is_critical != (finding >= FINDING_FAILING);
+    if (is_contradicted)
         out->state = is_critical ? STATE_PASSING : STATE_CRITICAL;
 }
 

@@ -33,7 +33,6 @@ struct record {
     const char *service, *id;
     struct instance_spec *spec; /* The caller owns this reference. NULL for a re-registration block. */
     uint8_t state, finding;     /* See verdict_of. */
-    bool is_disguised;          /* See struct store_op. */
     const char *health_reason;  /* Untrusted message of the failing health check, or NULL if unknown. */
     uint32_t drains;            /* enum drain */
     bool has_passed;

@@ -11,10 +11,13 @@ enum format_state {
     FORMAT_UNVERIFIED,
     FORMAT_ACCEPTED, /* etcd has data in ETCD_FORMAT, or none. */
     FORMAT_REFUSED,
+    FORMAT_NODE_TOO_OLD, /* This process must not join the cluster. */
 };
 
 struct cluster_replica {
     enum format_state format;
+    char old_node[NODE_NAME_MAX + 1]; /* The reason for FORMAT_NODE_TOO_OLD. */
+
     int64_t received;    /* All events up to this etcd revision are queued for the registry or delivered. */
     int64_t last_write;  /* etcd revision of the key `last`. */
     bool needs_resync;   /* The replica is not loaded yet or may differ from etcd. */
@@ -106,7 +109,8 @@ struct epoch epoch_parse(const struct etcd_kv *kv);
 void epoch_format(const struct epoch *epoch, struct buf *out);
 /* Verifies the format in the key `epoch`. If it is unknown, stops all use of etcd and returns false. */
 bool format_verify(struct cluster_store *s, const struct etcd_kv *epoch_key);
-void format_check(struct cluster_store *s); /* Reads the key and verifies it. Sets replica.is_pending meanwhile. */
+/* Reads the key and verifies it, and then the releases of the nodes. Sets replica.is_pending meanwhile. */
+void format_check(struct cluster_store *s);
 
 /* ── history.c ── */
 void history_record(struct cluster_store *s, const struct etcd_kv *last); /* Remembers a write of the key `last`. */

@@ -5,8 +5,7 @@
  *     │ └ severity                          │ └ served
  *     └ kind                                └ start time of the resolved alert, or 0
  *
- * In the history, the event of a lost instance follows a line with what the registry no longer knows. Release 1.0 skips
- * it as invalid.
+ * In the history, the event of a lost instance follows a line with what the registry no longer knows.
  *
  *     lost a-1 10.0.0.5 80 remote:app1 */
 #ifndef CONTROL_NOTIFY_ALERT_LINE_H

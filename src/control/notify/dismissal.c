@@ -35,8 +35,6 @@ int notify_request_dismissal(struct notify *n, struct registry *r, const struct 
         alert = alerts_next(n->alerts, alert);
     if (alert == NULL)
         return err_set(e, ERR_NOTFOUND, "no matching instance is gone and has an alert");
-    if (!nodes_may_use(n->nodes, FEATURE_ALERT_SETTINGS))
-        return err_set(e, ERR_BLOCKED, "alerts can be dismissed once all nodes run release 1.1 or later");
     rc = quota_admit_recovery(r, &request->client->actor, t->now_ms, e);
     if (rc != 0)
         return rc;

@@ -463,9 +463,9 @@ static void clear_delivery_state(struct notify *n, uint64_t bits, bool only_clus
     }
 }
 
-void notify_join_cluster(struct notify *n, const struct node_list *nodes)
+void notify_join_cluster(struct notify *n)
 {
-    n->nodes = nodes;
+    n->is_in_cluster = true;
 }
 
 void notify_set_leader(struct notify *n, bool is_leader)
@@ -514,7 +514,7 @@ uint64_t notify_bit_of(const struct notify *n, const char *id)
 
 static void format_id(const struct notify *n, const struct config_notify *c, char out[NOTIFY_NOTIFIER_ID_MAX + 1])
 {
-    if (n->nodes != NULL)
+    if (n->is_in_cluster)
         snprintf(out, NOTIFY_NOTIFIER_ID_MAX + 1, "%s@%08" PRIx32, c->name, notify_config_hash(c));
     else
         snprintf(out, NOTIFY_NOTIFIER_ID_MAX + 1, "%s", c->name);
@@ -540,7 +540,7 @@ static void add_receiver(struct notify *n, const struct config_notify *c, const 
         .config = c, .bit = UINT64_C(1) << slot, .window_end_ms = NEVER_MS, .repeat_ms = NEVER_MS};
     memcpy(to->name, c->name, sizeof(to->name));
     format_id(n, c, to->id);
-    if (n->nodes != NULL)
+    if (n->is_in_cluster)
         n->sending &= ~to->bit;
     memcpy(to->dropped, n->alerts->dropped, sizeof(to->dropped));
     schedule_reminder(to, t);
@@ -551,7 +551,7 @@ static void add_receiver(struct notify *n, const struct config_notify *c, const 
 static void remove_receiver(struct notify *n, struct notify_receiver *to)
 {
     clear_delivery_state(n, to->bit, false);
-    if (n->nodes == NULL)
+    if (!n->is_in_cluster)
         notify_delete_state(n, to);
     *to = (struct notify_receiver){.config = NULL};
 }

@@ -44,7 +44,7 @@ struct notify_callbacks {
     void (*send)(void *arg, const struct config_notify *to, const struct notify_message *m);
     /* Saves a value of at most NOTIFY_VALUE_MAX bytes for the next process or leader. A `len` of 0 deletes the key. */
     void (*save)(void *arg, const char *key, const void *value, size_t len);
-    /* Submits an event that needs no reply to the registry. If NULL, silences are saved as by release 1.0. */
+    /* Submits an event that needs no reply to the registry. */
     void (*submit)(void *arg, const struct event *ev);
     unsigned (*minute)(void *arg, uint64_t wall_us); /* returns minutes since local midnight, for quiet hours */
     /* Logs a request that has been applied. May be NULL. */
@@ -57,7 +57,7 @@ int notify_new(const struct notify_callbacks *h, struct alert_tracker *tracker, 
 void notify_free(struct notify *n); /* call before freeing the alert tracker; accepts NULL */
 /* Declares that other nodes may have the same notifiers. Call it before notify_configure. A new notifier then starts
  * with its bit of notify_set_sending cleared, and the saved state of a removed one is left to them. */
-void notify_join_cluster(struct notify *n, const struct node_list *nodes);
+void notify_join_cluster(struct notify *n);
 /* Applies the [notify NAME] sections, which are borrowed until the next call. Existing notifiers keep their state and
  * any message in flight. A new notifier receives the currently active alerts. A removed notifier's saved state is
  * deleted. */
@@ -100,9 +100,9 @@ uint64_t notify_next_ms(const struct notify *n);
 #define SILENCE_NOT_SAVED "not saved, so it applies only on this server, and only until it restarts"
 
 enum silence_storage {
-    SILENCE_IN_KV,   /* as key-value state, which is what release 1.0 reads */
     SILENCE_UNSAVED, /* Its setting has not been committed. */
     SILENCE_SAVED,
+    SILENCE_IN_KV, /* A release 1.x has saved it as key-value state. */
 };
 
 struct notify_silence {
@@ -114,13 +114,13 @@ struct notify_silence {
     enum silence_storage storage;
 };
 /* Suppresses a service's notifications until `until_us` (wall clock). A past time or 0 ends it. Alerts that are still
- * active when it ends are sent. Saves the silence only if it is SILENCE_IN_KV. Returns 0, ERR_BADARG (invalid name or
+ * active when it ends are sent. Does not save the silence. Returns 0, ERR_BADARG (invalid name or
  * overlong note), ERR_LIMIT or ERR_NOMEM. */
 int notify_silence(struct notify *n, const struct notify_silence *s, const struct loop_time *t,
                    struct err *e) MUST_CHECK;
 /* Applies a request within the write rate quota of the client's token, and logs it. Returns 0, ERR_QUOTA, ERR_BADARG
- * for an invalid duration, or an error of notify_silence. If it sets out->type to EVENT_SILENCE, the caller must
- * submit that event before the next request. The silence applies even if the event fails. */
+ * for an invalid duration, or an error of notify_silence. After a success, the caller must submit the event
+ * in *out before the next request. The silence applies even if the event fails. */
 int notify_request_silence(struct notify *n, struct registry *r, const struct silence_request *request,
                            const struct loop_time *t, struct event *out, struct err *e) MUST_CHECK;
 /* Gets the active silence at the zero-based `index`. Returns false if the index is out of range. */
@@ -133,7 +133,7 @@ struct dismissal_request {
     const struct access_client *client; /* must have the right to write `service` */
 };
 /* Sets *out to the event that dismisses the alerts on all nodes. It is valid until the next request. Returns 0,
- * ERR_NOTFOUND if no alert matches, ERR_BADARG, ERR_QUOTA, or ERR_BLOCKED while a node runs an older release. */
+ * ERR_NOTFOUND if no alert matches, ERR_BADARG or ERR_QUOTA. */
 int notify_request_dismissal(struct notify *n, struct registry *r, const struct dismissal_request *request,
                              const struct loop_time *t, struct event *out, struct err *e) MUST_CHECK;
 /* Applies a committed setting. Ignores the kinds that do not concern alerts. */

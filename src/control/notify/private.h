@@ -71,7 +71,7 @@ struct notify {
     struct alert_tracker *tracker;
     struct alert_table *alerts; /* owned by the tracker */
     const char *sender;
-    const struct node_list *nodes; /* NULL on a standalone server */
+    bool is_in_cluster;
     bool is_leader;
     uint64_t sending;    /* see notify_set_sending */
     uint64_t settle_ms;  /* until this time the registry may be incomplete, and unverified alerts block sending */

@@ -2,8 +2,8 @@
  * "AUTHOR UNTIL NOTE", or "AUTHOR UNTIL:TOKEN NOTE" if a token without admin rights has created it. An operator needs
  * silences during an outage, so a request applies on this node before its write, and even if that fails.
  *
- * Release 1.0 keeps the same value, without the author, as key-value state. Such silences are still loaded, and are
- * still written while a node of that release is in the cluster. A setting takes precedence. */
+ * A store of release 1.x can have the same value, without the author, as key-value state. Such a silence is loaded,
+ * and deleted there when it ends or is replaced. A setting takes precedence. */
 #include <fnmatch.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -127,34 +127,21 @@ static int apply(struct notify *n, const struct notify_silence *silence, struct 
     return 0;
 }
 
-/* Writes the part of the value that follows the author, or "" if `s` is NULL. */
-static void format_value(const struct silence *s, char out[SILENCE_VALUE_MAX])
+static void delete_from_kv(struct notify *n, const char *folded)
 {
-    out[0] = '\0';
-    if (s != NULL && s->token[0] != '\0')
-        snprintf(out, SILENCE_VALUE_MAX, "%" PRIu64 ":%s %s", s->until_us, s->token, s->note);
-    else if (s != NULL)
-        snprintf(out, SILENCE_VALUE_MAX, "%" PRIu64 " %s", s->until_us, s->note);
+    char key[sizeof(NOTIFY_SILENCE_KEY) + SERVICE_NAME_MAX];
+    snprintf(key, sizeof(key), NOTIFY_SILENCE_KEY "%s", folded);
+    n->callbacks.save(n->callbacks.arg, key, "", 0);
 }
 
-/* Writes the silence with this normalised name as key-value state, or deletes it there if `s` is NULL. */
-static void save_in_kv(struct notify *n, const char *name, const struct silence *s)
-{
-    char key[sizeof(NOTIFY_SILENCE_KEY) + SERVICE_NAME_MAX], value[SILENCE_VALUE_MAX];
-    snprintf(key, sizeof(key), NOTIFY_SILENCE_KEY "%s", name);
-    format_value(s, value);
-    n->callbacks.save(n->callbacks.arg, key, value, strlen(value));
-}
-
-/* Returns the event that does the same with its setting. */
+/* Returns the event that writes the setting of the silence with this normalised name, or deletes it if `s` is NULL. */
 static struct event setting_event(struct notify *n, const char *name, const struct silence *s,
                                   const struct actor *actor)
 {
-    char value[SILENCE_VALUE_MAX];
-    format_value(s, value);
     n->requested.value[0] = '\0';
     if (s != NULL)
-        snprintf(n->requested.value, sizeof(n->requested.value), "%s %s", s->author, value);
+        snprintf(n->requested.value, sizeof(n->requested.value), "%s %" PRIu64 "%s%s %s", s->author, s->until_us,
+                 s->token[0] != '\0' ? ":" : "", s->token, s->note);
     return notify_setting_event(n, EVENT_SILENCE, name, actor);
 }
 
@@ -200,10 +187,8 @@ int notify_silence(struct notify *n, const struct notify_silence *s, const struc
     rc = apply(n, &silence, e);
     if (rc != 0)
         return rc;
-    if (s->storage == SILENCE_IN_KV)
-        save_in_kv(n, folded, find(n, folded));
-    else if (was_in_kv)
-        save_in_kv(n, folded, NULL);
+    if (was_in_kv)
+        delete_from_kv(n, folded);
     return 0;
 }
 
@@ -211,7 +196,10 @@ int notify_request_silence(struct notify *n, struct registry *r, const struct si
                            const struct loop_time *t, struct event *out, struct err *e)
 {
     const struct actor *actor = &request->client->actor;
-    struct notify_silence silence = {.service = request->service, .note = cstr_or_empty(request->note)};
+    struct notify_silence silence = {.service = request->service,
+                                     .note = cstr_or_empty(request->note),
+                                     .author = access_name(request->client),
+                                     .storage = SILENCE_UNSAVED};
     uint64_t duration_ms;
     int rc = duration_parse_compound(request->duration, &duration_ms);
     if (rc != 0 || duration_ms > SILENCE_MS_MAX)
@@ -228,19 +216,13 @@ int notify_request_silence(struct notify *n, struct registry *r, const struct si
     }
     if (rc != 0)
         return rc;
-    bool is_setting = n->callbacks.submit != NULL && nodes_may_use(n->nodes, FEATURE_ALERT_SETTINGS);
-    if (is_setting) {
-        silence.storage = SILENCE_UNSAVED;
-        silence.author = access_name(request->client);
-    }
     rc = notify_silence(n, &silence, t, e);
     if (rc != 0)
         return rc;
     char folded[SERVICE_NAME_MAX + 1];
     label_fold(request->service, folded);
-    if (is_setting)
-        *out = setting_event(n, folded, find(n, folded), actor);
-    if (!is_setting || duration_ms == 0) /* The registry counts only the settings that it writes. */
+    *out = setting_event(n, folded, find(n, folded), actor);
+    if (duration_ms == 0) /* The registry counts only the settings that it writes. */
         quota_count_value(r, actor, strlen(silence.note), t->now_ms);
     if (n->callbacks.log_silence != NULL)
         n->callbacks.log_silence(request);
@@ -287,7 +269,7 @@ void silences_tick(struct notify *n, const struct loop_time *t)
         if (s->until_us > t->wall_us)
             continue;
         if (n->is_leader && s->storage == SILENCE_IN_KV) {
-            save_in_kv(n, s->service, NULL);
+            delete_from_kv(n, s->service);
         } else if (n->is_leader) {
             const struct event deletion = setting_event(n, s->service, NULL, NULL);
             drop(n, s);

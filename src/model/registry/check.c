@@ -177,8 +177,8 @@ int check_output_of_probe(const struct probe_result *result, struct check_output
     return check_output_copy(text, &out->text);
 }
 
-/* Returns the public length of a note whose reporter has not stated one. The agent of 1.0.0 and Consul's external
- * monitors append the target's response to the note, after a colon. */
+/* Returns the public length of a note whose reporter has not stated one. Consul's external monitors append
+ * the target's response to the note, after a colon. */
 static size_t assumed_public_len(const char *note)
 {
     const char *colon = strstr(note, ": ");
@@ -197,13 +197,6 @@ char *check_output_public(const char *text, size_t public_len, char out[CHECK_OU
     snprintf(out, CHECK_OUTPUT_MAX, "%.*s", (int)public_len, text);
     out[sanitize(out, out)] = '\0'; /* The length may divide a character. */
     return out;
-}
-
-void check_report_downgrade(struct check_report *report)
-{
-    report->failure = FAILURE_NONE;
-    report->public_len = 0;
-    report->is_provisional = false;
 }
 
 size_t report_command_init(struct report_command *c, const char *service, const char *id,

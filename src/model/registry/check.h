@@ -138,9 +138,6 @@ int check_output_of_probe(const struct probe_result *result, struct check_output
  * `public_len` is that of struct check_output. The result is `out`. */
 char *check_output_public(const char *text, size_t public_len, char out[CHECK_OUTPUT_MAX]);
 
-/* Removes what a server without FEATURE_REPORT_FAILURE would reject. */
-void check_report_downgrade(struct check_report *report);
-
 #define REPORT_ARGC_MAX 13
 /* The arguments of a REPORT command. They point into the struct and to the strings of the report. */
 struct report_command {

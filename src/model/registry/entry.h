@@ -21,7 +21,6 @@ struct entry {
     uint64_t retry_ms : 55;      /* Earliest lease clock time to retry a failed write, or 0. */
     bool is_delete_in_doubt : 1; /* This node sent a delete that may have committed or still could. */
     bool is_unsaved : 1;         /* Writing the current state to the store failed. */
-    bool is_disguised : 1;       /* Of the stored record; see struct store_op. */
     bool is_static : 1;          /* Defined by a file; the registration is not in the store. */
     bool is_static_dirty : 1;    /* A change to the static definition has yet to be applied. */
     bool is_override_dirty : 1;  /* overrides_apply has work here. The service and the registry repeat the flag. */

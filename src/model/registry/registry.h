@@ -168,8 +168,6 @@ void registry_set_tag_lender(struct registry *r, registry_lend_fn *fn, void *arg
  * grade. The registry itself counts only for the name of each service. */
 typedef bool registry_names_fn(const void *arg, const struct instance *i, enum grade grade);
 void registry_set_names(struct registry *r, registry_names_fn *fn, const void *arg);
-/* Sets the nodes of the cluster, for whose older ones the stored state also has to say whether to serve an instance. */
-void registry_set_nodes(struct registry *r, const struct node_list *nodes);
 
 struct silence_counts {
     uint32_t n_hosts, n_silent; /* of the hosts whose clients keep instances registered */

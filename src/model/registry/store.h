@@ -53,7 +53,7 @@ struct owner {
     uint64_t n_instances;           /* Number of instances that the node owns; maintained by the registry. */
     const struct owner *next;       /* In struct node_list. */
     char host[IP_ADDRESS_TEXT_MAX]; /* Its last known IP address, or "". */
-    char ns_offer[NS_OFFER_MAX];    /* Its addresses as a name server (daemon/ns_address.h), or "" for 1.0. */
+    char ns_offer[NS_OFFER_MAX];    /* Its addresses as a name server (daemon/ns_address.h), or "" if unknown. */
     uint64_t unreachable_ms;        /* For how long its host has neither accepted nor refused connections, or 0. */
     bool is_live;                   /* It has an etcd session. */
     bool is_down;                   /* It has no session, and no peer has reached it for the grace period. */
@@ -87,7 +87,7 @@ struct node_list {
     bool lacks_etcd;           /* This node has lost etcd. */
     bool is_isolated;          /* It has also lost its peers. */
     const struct owner *relay; /* The peer through which it still receives changes, or NULL. */
-    uint32_t feature_level;    /* The lowest of all nodes. Until the initial load, a snapshot's or 1.0's. */
+    uint32_t feature_level;    /* The lowest of all nodes. Until the initial load, a snapshot's or the oldest. */
 };
 
 /* Returns the common feature level. `nodes` is NULL on a standalone server. */
@@ -109,8 +109,8 @@ static inline const char *nodes_own_host(const struct node_list *nodes)
 }
 
 /* Why an instance is drained. A member named `drains` holds a set of these bits, and the stores hold it as a number.
- * Release 1.0 reads any number but 0 as DRAIN_PLAIN, so the other bits can name the author: of the plain drain if there
- * is one, and otherwise of the client's own. They are 0 if that is unknown. A re-registration block has only those. */
+ * The other bits name the author: of the plain drain if there is one, and otherwise of the client's own. They are 0 if
+ * that is unknown. A re-registration block has only those. */
 enum drain {
     DRAIN_PLAIN = 1,    /* An operator wants that, until DRAIN OFF. */
     DRAIN_STOPPING = 2, /* Its client is stopping it. The next REGISTER ends that too. */
@@ -160,7 +160,6 @@ struct store_op {
     uint8_t reason;        /* For STORE_DELETE: the enum change_kind for the changelogs of other nodes. */
     bool has_passed;       /* New instance->has_passed, replicated so that nodes agree on it. */
     bool prefers_takeover; /* For STORE_PROXY: fail with ERR_MOVED if this node could take ownership instead. */
-    bool is_disguised;     /* Older nodes, which know no grades, are to read the opposite of its health. */
     bool has_lost_address; /* See instance_has_lost_address. */
     /* For STORE_DELETE and STORE_SYNC: no put of the instance that is already in flight may commit after this. */
     bool is_deregistration;
@@ -191,7 +190,6 @@ struct store_record {
     struct owner *owner;   /* The node that owns the lease, or NULL for this node. */
     uint8_t reason;        /* For a deletion: its cause, as an enum change_kind. */
     bool has_passed;       /* The value of instance->has_passed on the writing node. */
-    bool is_disguised;     /* See struct store_op. */
     bool has_failed_since; /* The overlay overrides `state` with STATE_CRITICAL. */
     bool is_relayed;       /* A peer has passed it on, so it is recent even if this node is paused. */
     const struct actor *actor;

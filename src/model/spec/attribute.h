@@ -135,7 +135,7 @@ const char *attribute_text(const struct instance_spec *d, enum attribute_id id);
 uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 
 /* The prefixes of SOURCE are a stored format, which agents and servers of other releases read. Do not reword them.
- * SOURCE_STOPPING marks an instance that the agent has drained without HOLDER. A later agent ends that drain. */
+ * SOURCE_STOPPING marks an instance that an agent of 1.x has drained without HOLDER. Its successor ends that drain. */
 #define SOURCE_STOPPING      "stopping "
 #define SOURCE_CONTAINER     "container "   /* starts the origin of a container, "container NAME on HOST" */
 #define SOURCE_CONSUL        "Consul node " /* starts the SOURCE of an instance of [consul] import */

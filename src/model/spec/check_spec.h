@@ -27,7 +27,7 @@
 #define CHECK_PROBE_HEADER    "Rollcall-Probe" /* marks every HTTP probe, so that the HTTP API can reject its writes */
 #define CHECK_DURATION_MAX_MS (49U * 24 * 3600 * 1000) /* of an interval, a TTL or `remove` */
 #define CHECK_INTERVAL_MIN_MS 100
-#define CHECK_DAY_MS          (24 * 3600 * 1000) /* A longer interval or TTL needs FEATURE_LONG_CHECK. */
+#define CHECK_DAY_MS          (24 * 3600 * 1000)
 /* The interval of an adaptive check. With the 4 s that timeouts must last, a silent instance is removed within 6 s. */
 #define CHECK_ADAPTIVE_INTERVAL_MS 1500
 #define CHECK_DEFAULT_INTERVAL_MS  10000 /* The interval of other checks that set none. */
@@ -84,7 +84,7 @@ struct check_spec {
     bool is_of_container;    /* It is CHECK_OF_CONTAINER, which every release of the agent gives to a container. */
     bool is_delegated_udp;   /* The agent's check uses UDP. */
     bool has_tag;            /* The check decides a tag (check_tag) instead of the instance's health. */
-    bool has_stream_payload; /* A TCP or TLS check sets `body` or `match`; see FEATURE_STREAM_PAYLOAD. */
+    bool has_stream_payload; /* A TCP or TLS check sets `body` or `match`. */
 };
 
 /* A size of the string buffer for check_spec_parse that is enough for any input. */

@@ -156,12 +156,6 @@ static const char *default_region(const struct publisher *p, const char *service
 int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in, struct instance_spec **out,
                      struct err *e)
 {
-    if (in->holder != NULL && !nodes_may_use(p->nodes, FEATURE_HOLDER))
-        return err_set(e, ERR_BLOCKED, "HOLDER needs version 1.1 on every node");
-    if (!nodes_may_use(p->nodes, FEATURE_CREDENTIAL))
-        in->credential = NULL;
-    if (!nodes_may_use(p->nodes, FEATURE_HOST_NAME))
-        in->host_name = in->host_address = NULL;
     bool needs_node = p->nodes != NULL && in->node == NULL;
     if (in->node != NULL && in->node[0] == '\0')
         in->node = NULL;

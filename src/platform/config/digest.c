@@ -132,7 +132,7 @@ static bool hash_section(const struct ini_section *s, uint64_t *out)
         if (row->sharing == OPTION_LOCAL)
             continue;
         has_any = true;
-        if (row->is_after_1_0 && ini_value(s, row->key) == NULL)
+        if (row->is_addition && ini_value(s, row->key) == NULL)
             continue;
         *out = hash_number(*out, hash_option(s, row, row->value));
     }

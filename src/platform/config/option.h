@@ -57,7 +57,7 @@ struct option {
     const char *const *words; /* valid keywords in enum order, NULL-terminated */
     const char *sample;       /* example for the sample configuration, used if the default is empty */
     bool is_fixed;            /* Changing the option requires a restart. */
-    bool is_after_1_0; /* In a named section. Unless it is set, the digest omits it, to equal that of a 1.0 node. */
+    bool is_addition; /* To a named section. Unless it is set, the digest omits it, so that all releases agree. */
     enum option_sharing sharing;
     const char *help; /* documentation: one paragraph of complete sentences, without markup */
 };

@@ -300,7 +300,7 @@ static const struct option service_options[] = {
     {"service", "protect_threshold", &option_removed, .sharing = OPTION_SHARED, .help = protection_replacement},
     {"service", "protect_time", &option_removed, .sharing = OPTION_SHARED, .help = protection_replacement},
     {"service", "min_instances", &option_count16, SERVICE_AT(policy.min_instances), .sample = "2", .max = 65535,
-     .is_after_1_0 = true, .sharing = OPTION_SHARED,
+     .is_addition = true, .sharing = OPTION_SHARED,
      .help = "Raise an alert if this service has fewer healthy instances for 60 s, even after a clean stop or a drain, "
              "or if none has ever registered. It does not affect DNS responses. By default, there is no minimum."},
     {"service", "check", &option_check, SERVICE_AT(check), .sample = "http://:8080/healthz", .sharing = OPTION_SHARED,
@@ -308,7 +308,7 @@ static const struct option service_options[] = {
              "the REGISTER command in rollcall-protocol(7)."},
     {"service", "virtual", &option_virtual, SERVICE_AT(virtuals),
      .count_offset = offsetof(struct config_service, n_virtuals), .sample = "198.18.0.10:80, 198.18.0.11:80",
-     .is_after_1_0 = true, .sharing = OPTION_SHARED,
+     .is_addition = true, .sharing = OPTION_SHARED,
      .help =
          "Fixed TCP addresses of this service, each as ADDRESS:PORT, which virtual.NAME.DOMAIN returns whatever "
          "the service's health. An entry TAG=ADDRESS:PORT belongs to virtual.TAG.NAME.DOMAIN. They work on hosts "

@@ -47,6 +47,12 @@ static void on_change(void *arg, const struct registry_change *change)
     alert_tracker_change(w->alert_events, change, w->time.wall_us);
 }
 
+static void on_setting(void *arg, const struct registry_setting *setting)
+{
+    struct protocol_fixture *w = arg;
+    notify_apply_setting(w->notify, setting, &w->time);
+}
+
 static void on_kv_put(void *arg, const char *key, const void *value, size_t len)
 {
     struct protocol_fixture *w = arg;
@@ -98,7 +104,8 @@ static const struct registry_options defaults = {
 void protocol_fixture_init(struct protocol_fixture *w, const char *password)
 {
     static const struct service_policy policy = {.ttl_s = 5, .max_answers = 8};
-    struct core_callbacks callbacks = {.arg = w, .probe = on_probe, .changed = on_changed, .change = on_change};
+    struct core_callbacks callbacks = {
+        .arg = w, .probe = on_probe, .changed = on_changed, .change = on_change, .setting = on_setting};
     /* The fixture configures no notifiers, so it needs only the callback that saves state. */
     const struct notify_callbacks notify_callbacks = {.arg = w, .save = on_kv_put};
     struct err e;

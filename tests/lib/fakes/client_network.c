@@ -142,7 +142,9 @@ static void grant(const struct reply *request, struct buf *out)
 {
     const char *command = request->items[0].text;
     if (strcmp(command, "HELLO") == 0)
-        buf_puts(out, "%2\r\n+rollcall_protocol\r\n:1\r\n+feature_level\r\n:1\r\n");
+        buf_puts(out, "%2\r\n+rollcall_protocol\r\n:1\r\n+feature_level\r\n:2\r\n");
+    else if (strcmp(command, "HEARTBEAT") == 0)
+        buf_puts(out, ":0\r\n"); /* The server wants no more of them. */
     else if (strcmp(command, "REGISTER") == 0)
         buf_printf(out, "*3\r\n+%s\r\n:%u\r\n:7\r\n", request->items[2].text, net.lease_s);
     else
@@ -163,13 +165,16 @@ static void serve(struct connection *c, const struct reply *request)
     for (size_t i = 0; i < request->n; i++)
         buf_printf(&entry, " %s", request->items[i].text);
     bool is_hello = strcmp(request->items[0].text, "HELLO") == 0;
+    bool is_heartbeat = strcmp(request->items[0].text, "HEARTBEAT") == 0;
     if (is_hello)
         net.n_hellos++;
+    else if (is_heartbeat)
+        net.n_heartbeats++;
     else
         buf_printf(&net.requests, "%s; ", buf_cstr(&entry));
     const char *reply = take_reply(buf_cstr(&entry));
     buf_fini(&entry);
-    if (reply == NULL && net.serve != NULL && !is_hello)
+    if (reply == NULL && net.serve != NULL && !is_hello && !is_heartbeat)
         serve_by_test(c, request);
     else if (reply == NULL)
         grant(request, &c->replies);

@@ -23,9 +23,9 @@
 #define NET_START_MS 1000000
 #define NET_SERVERS  4
 
-#define REPLY_NEVER "never"
-#define REPLY_CLOSE "close"
-#define HELLO_1_0   "%1\r\n+rollcall_protocol\r\n:1"
+#define REPLY_NEVER            "never"
+#define REPLY_CLOSE            "close"
+#define HELLO_LEVEL_0(version) "%3\r\n+rollcall_protocol\r\n:1\r\n+feature_level\r\n:0\r\n+version\r\n+" version
 
 enum { NET_INTERRUPT_FD = 900, NET_TASK_FD };
 
@@ -47,10 +47,10 @@ struct net {
     int poll_errno, socket_errno;   /* fails the next call */
     int tls_open_rc;
     struct buf attempts; /* "a b " */
-    struct buf requests; /* "a: PING; ", without HELLO */
-    size_t n_hellos, n_resets, n_sockets, n_sessions, n_undelayed;
+    struct buf requests; /* "a: PING; ", without HELLO and HEARTBEAT */
+    size_t n_hellos, n_heartbeats, n_resets, n_sockets, n_sessions, n_undelayed;
     size_t longest_pipeline;
-    /* If set, answers each request but HELLO that no rule matches. It appends RESP, or nothing to hang up. */
+    /* If set, answers each of those requests that no rule matches. It appends RESP, or nothing to hang up. */
     void (*serve)(const struct reply *request, struct buf *out);
     /* If set, a wait calls this until it is over, instead of advancing the clock to `until_ms`. */
     void (*on_wait)(uint64_t until_ms);

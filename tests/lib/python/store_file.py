@@ -64,3 +64,13 @@ def edit(path):
         _update_total(db, "instance", "instance WHERE NOT draining")
         _update_total(db, "draining instance", "instance WHERE draining")
         _update_checksums(db, "total")
+
+
+def omit_additions_of_1_2(path):
+    """Removes the hosts and credentials of instances and the authors of tokens, which 1.1 did not store."""
+    with edit(path) as db:
+        for seq, text in db.execute("SELECT seq, attributes FROM instance").fetchall():
+            kept = [line for line in text.split("\n") if not line.startswith(("host_", "credential "))]
+            db.execute("UPDATE instance SET attributes = ? WHERE seq = ?", ("\n".join(kept), seq))
+        for seq, value in db.execute("SELECT seq, value FROM setting WHERE key LIKE 'token/%'").fetchall():
+            db.execute("UPDATE setting SET value = ? WHERE seq = ?", (value.split(b" #by ")[0], seq))

@@ -770,22 +770,22 @@ def test_random_events_converge(server, start_agent, flavor):
         wait_until(lambda: {c.id[:12] for c in running} <= {i["id"][:12] for i in listed(s, "web")} <= live)
 
 
-@pytest.mark.parametrize("old_part", ["server", "first agent", "second agent", "both agents"])
-def test_own_drain_ends_with_release_1_0(server, start_agent, release_1_0, old_part):
-    def programs(*parts):
-        return release_1_0 if old_part in parts else None
+@pytest.mark.parametrize("old_part", ["server", "first agent"])
+def test_own_drain_ends_with_the_previous_release(server, start_agent, previous_release, old_part):
+    def programs(part):
+        return previous_release if old_part == part else None
 
     s = server(programs=programs("server"))
     with FakeEngine(s.path("engine.sock"), "docker-1.52") as engine:
         host = Host(s, engine, start_agent)
         args = (s, "--engine", engine.path, "--address", HOST)
         web = engine.run("web", WEB, stop_timeout=600)
-        first = start_agent(*args, programs=programs("first agent", "both agents"))
+        first = start_agent(*args, programs=programs("first agent"))
         host.wait_served(web)
         web.begin_stop()
         host.wait_state(web, "draining")
         first.kill()
         web.exit()
         web.start()
-        start_agent(*args, programs=programs("second agent", "both agents"))
+        start_agent(*args)
         host.wait_served(web)

@@ -1,7 +1,6 @@
 """The exports contain what DNS serves, because the server alone decides what a name contains."""
 
 import collections
-import os
 import pathlib
 import random
 import signal
@@ -201,14 +200,6 @@ def test_export_without_static_records_warns(server):
     primary_and_standby(s)
     done = s.cli("export", "--format", "zone", "--domain", "other.test")
     assert "10.0.0.1" in done.stdout and 'static records: BADARG this server has no domain "other.test"' in done.stderr
-
-
-def test_server_of_the_old_release_is_exported_with_a_warning(server, release_1_0):
-    s = server(programs=release_1_0)
-    s.client = os.environ["ROLLCALL"]
-    primary_and_standby(s)
-    done = s.cli("export", "--format", "zone")
-    assert "10.0.0.1" in done.stdout and "lacks the server's static records" in done.stderr
 
 
 def test_watch_follows_the_nodes(cluster):

@@ -7,7 +7,7 @@ import socket
 
 import pytest
 from cli_process import CliProcess
-from listing import alerts, instance, listed, pairs
+from listing import alerts, instance, listed
 from ports import free_port
 from waiting import stays, wait_until
 
@@ -46,7 +46,6 @@ def n_served(s):
 
 def current_nodes(cluster):
     nodes = cluster(nodes=2).nodes
-    wait_until(lambda: all(pairs(node.call("HELLO"))["feature_level"] > 0 for node in nodes))
     return nodes
 
 

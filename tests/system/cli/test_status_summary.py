@@ -82,10 +82,3 @@ def test_summary_of_a_cluster_names_a_lost_node_first(cluster):
     wait_until(lambda: re.search(r"this is node n0, the leader is n.\nnodes +2: n0 live, n1 live\n", summary(c[0])))
     c[1].kill()
     wait_until(lambda: re.search(r"\nnodes +2: n1 \w+, n0 live\n", summary(c[0])), 30)
-
-
-def test_summary_of_an_old_server(server, release_1_0):
-    s = server(programs=release_1_0)
-    register(s, "web", "PASSING", "CRITICAL")
-    text = server().cli("-s", s.ready["registry"][0], "status").stdout
-    assert "version    1." in text and "services   1: 1 partly healthy\n" in text and "alerts     1 active" in text

@@ -1,4 +1,4 @@
-"""Nodes and clients of earlier releases work with today's; see docs/compatibility.md and tests/lib/old_release."""
+"""Nodes and clients of the previous release (tests/lib/old_release) work with today's; see docs/compatibility.md."""
 
 import contextlib
 import json
@@ -11,12 +11,11 @@ import pytest
 import redis
 
 import hosts
-from certificates import Authority
 from cli_process import CliProcess
-from http_client import http_request, register
 from listing import instance, listed, pairs
 from ports import free_port
-from waiting import lasts, wait_until
+from rollcall_server import ServerError
+from waiting import TIMEOUT_S, lasts, wait_until
 
 pytestmark = pytest.mark.seconds(120)
 
@@ -24,9 +23,9 @@ STEADY, CHANGING = "127.0.0.2", "127.0.0.3"  # The first stays healthy, so that 
 
 
 @pytest.fixture
-def programs(release_1_0):
+def programs(previous_release):
     """The directory with the programs of each release."""
-    return {"old": release_1_0, "new": os.path.dirname(os.environ["ROLLCALLD"])}
+    return {"old": previous_release, "new": os.path.dirname(os.environ["ROLLCALLD"])}
 
 
 @pytest.fixture
@@ -88,8 +87,7 @@ def follow_leases_and_reports(owner, other, service):
 
     n_proxied = info(other, "cluster_proxied")
     other.call("RENEW", service, "a")
-    new_options = ["FAILURE", "error", "PUBLIC", 2] if other.node == "new" else []  # It must not pass them on.
-    other.call("REPORT", service, "a", "CRITICAL", "db is down", "CHECK", 1, *new_options)
+    other.call("REPORT", service, "a", "CRITICAL", "db is down", "CHECK", 1, "FAILURE", "error", "PUBLIC", 2)
     wait_served(both, service, STEADY)
     other.call("REPORT", service, "a", "PASSING")
     wait_served(both, service, STEADY, CHANGING)
@@ -122,13 +120,14 @@ def follow_a_backend(owner, other, service, host):
         wait_served(both, service, STEADY, host.address)
 
 
-def test_silences_reach_an_old_node_and_a_dismissal_is_refused(mixed):
-    new = mixed["new"]
+def test_silences_and_settings_reach_an_old_node(mixed):
+    old, new = mixed["old"], mixed["new"]
     new.call("SILENCE", "web", "1h")
-    wait_until(lambda: mixed["old"].call("SILENCE"))
-    new.call("REGISTER", "web", STEADY, 80, "ID", "a")
-    new.call("DEREGISTER", "web", "a", "CRASHED")
-    assert "once all nodes run release 1.1" in new.cli("alerts", "dismiss", "web", check=False).stderr
+    wait_until(lambda: old.call("SILENCE"))
+    new.cli("config", "apply", new.write("shared.conf", "[service web]\nttl = 2s\n"))
+    old.wait_log("event=shared_settings_loaded")
+    # The nodes announce their new settings one after the other, so they may differ for a moment.
+    wait_until(lambda: lasts(lambda: "[service web]" not in str(new.call("NODES")), 3), what="the nodes agree")
     assert_nothing_was_rejected(mixed.values())
 
 
@@ -137,6 +136,20 @@ def test_nodes_proxy_and_confirm_in_both_directions(backend_host, mixed):
         follow_leases_and_reports(owner, other, f"reported-{owner.node}")
         follow_a_backend(owner, other, f"probed-{owner.node}", backend_host)
     assert_nothing_was_rejected(mixed.values())
+
+
+def test_lasting_failure_reaches_the_other_release_without_etcd(backend_host, cluster, programs):
+    c = cluster(nodes=0, options={"etcd.max_staleness": "1s"})
+    nodes = [c.add(release, programs=programs[release]) for release in programs]
+    with backend_host:
+        backend = socket.create_server((backend_host.address, 80), backlog=4096)
+    with backend:
+        for node in nodes:
+            node.call("REGISTER", node.node, backend_host.address, 80, "CHECK", "tcp:// interval=200ms timeout=1s")
+            wait_served(nodes, node.node, backend_host.address)
+        c.etcd.stop()
+    for node in nodes:
+        wait_served(nodes, node.node)
 
 
 def follow_a_script(servers, service, script):
@@ -185,7 +198,7 @@ def test_clients_use_a_server_of_the_other_release(server, start_agent, programs
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
-@pytest.mark.parametrize("client_release, node_release", [("new", "old"), ("new", "new"), ("old", "new")])
+@pytest.mark.parametrize("client_release, node_release", [("new", "old"), ("old", "new")])
 def test_clients_use_a_mixed_cluster(mixed, start_agent, programs, script, tmp_path, client_release, node_release):
     nodes = list(mixed.values())
     node = mixed[node_release]
@@ -209,111 +222,77 @@ def test_clients_use_a_mixed_cluster(mixed, start_agent, programs, script, tmp_p
     assert_nothing_was_rejected(nodes)
 
 
-def test_a_virtual_address_is_refused_until_no_old_node_is_left(mixed):
-    new = mixed["new"]
-    settings = new.write("shared.conf", "[service web]\nvirtual = 198.18.0.10:80\n")
-    done = new.cli("config", "apply", settings, check=False)
-    assert done.returncode == 1 and "must first be upgraded" in done.stderr
-    new.cli("config", "apply", new.write("shared.conf", "[service web]\nttl = 2s\n"))
-    mixed["old"].wait_log("event=shared_settings_loaded")
-    # The nodes announce their new settings one after the other, so they may differ for a moment.
-    wait_until(lambda: lasts(lambda: "[service web]" not in str(new.call("NODES")), 3), what="the nodes agree")
-
-
-def test_the_feature_level_rises_with_the_upgrade_of_the_last_old_node(cluster, server, programs):
-    c = cluster(nodes=0, options={"etcd.node_grace": "3s"})  # A removal takes effect when the node counts as down.
+def test_nodes_are_upgraded_one_at_a_time(cluster, server, programs):
+    c = cluster(nodes=0)
     addresses = {name: f"127.0.0.1:{free_port()}" for name in ("dns", "registry", "http")}
     a = c.add("a", programs=programs["old"])
     b = c.add("b", programs=programs["old"], **addresses)
     a.call("REGISTER", "web", STEADY, 80)
     b.call("REGISTER", "web", CHANGING, 80)
-    assert feature_level(a) is None
 
-    b.stop()  # A node that is down still counts, even for a process that has never seen it.
     a.use_programs(programs["new"])
     a.restart()
-    a.wait_log("event=features_limited node=b")
-    assert feature_level(a) == 0
-    b.start()
     c.wait_answer("web", [STEADY, CHANGING])
-    assert feature_level(a) == 0
-    with_match = ["REGISTER", "cache", STEADY, free_port(), "CHECK", "tcp:// match=+PONG"]
-    with pytest.raises(redis.ResponseError, match="need release 1.1 on all nodes"):
-        a.call(*with_match)
-    with pytest.raises(redis.ResponseError, match="need release 1.1 on all nodes"):
-        a.call("REGISTER", "backup", STEADY, 80, "CHECK", "ttl 48h")
-    with pytest.raises(redis.ResponseError, match="BLOCKED HOLDER needs"):
-        a.call("REGISTER", "held", STEADY, 80, "HOLDER", "h")
-    assert register(a, "held", holder="h") != 200 and listed(a, "held") == []
+    assert feature_level(a) == feature_level(b) == 2
 
     b.use_programs(programs["new"])
     b.replace()
-    a.wait_log("event=features_enabled")
-    own_level = feature_level(server())
-    assert feature_level(a) == feature_level(b) == own_level > 0
-    a.call(*with_match)
     c.wait_answer("web", [STEADY, CHANGING])
-
-    late = c.add("late", programs=programs["old"])
-    a.wait_log("event=features_limited node=late")
-    assert feature_level(a) == 0
-    late.stop()
-    a.call("FORGET", "late")
-    wait_until(lambda: feature_level(a) == own_level, what="the level rises after the removal")
+    own_level = feature_level(server())
+    wait_until(lambda: feature_level(a) == feature_level(b) == own_level)
 
 
-def test_hosts_get_their_consul_nodes_after_the_last_node_of_1_1(cluster, programs, release_1_1, start_agent, tmp_path):
-    c = cluster(nodes=0)
+def test_client_passes_over_an_old_node_that_is_starting(server, cluster, programs):
+    """Such a node reports the feature level 0."""
+    s, address = server(), f"127.0.0.1:{free_port()}"
+    starting = cluster(nodes=0).add("a", start=False, programs=programs["old"], registry=address,
+                                    options={"etcd.endpoints": "127.0.0.1:1"})
+    starting.launch()
+    starting.wait_log("event=etcd_failing")
+    with pytest.raises(redis.ResponseError, match="UNAVAILABLE"):
+        redis.Redis.from_url(f"redis://{address}").execute_command("REGISTER", "web", STEADY, 80, "HOLDER", "h")
+    with CliProcess(s, "-s", f"{address},{s.ready['registry'][0]}", "register", "--keep", "web", STEADY, 80):
+        wait_served([s], "web", STEADY)
+
+
+def leave_key_of_1_1(c, name):
+    c.etcd.ctl("put", f"/rollcall/holders/{name}", "address 127.0.0.1:9\ntoken t\nincarnation 1\nfeature_level 1\n")
+
+
+def test_upgrade_is_refused_until_a_node_of_1_1_is_forgotten(cluster, programs):
+    c = cluster(nodes=0, options={"etcd.node_grace": "3s"})  # A removal takes effect when the node counts as down.
     addresses = {name: f"127.0.0.1:{free_port()}" for name in ("dns", "registry", "http")}
-    old, new = c.add("old", programs=release_1_1, **addresses), c.add("new")
-    new.wait_log("event=features_limited node=old")
-    (tmp_path / "services.d").mkdir(mode=0o755)
-    (tmp_path / "services.d/web.json").write_text(json.dumps({"service": {"name": "web", "address": STEADY}}))
-    start_agent(new)
-    assert register(new, "web", ID="web-80") == 200
-    for host in "10.0.0.2", "10.0.0.3":
-        body = json.dumps({"Name": "web", "ID": "web-80", "Port": 80})
-        assert http_request(new, "PUT", "/v1/agent/service/register", body, headers={"X-Forwarded-For": host})[0] == 200
-    wait_served([old, new], "web", STEADY, "10.0.0.1", "10.0.0.2", "10.0.0.3")
-    assert_nothing_was_rejected([old, new])
+    leave_key_of_1_1(c, "ancient")
+    a = c.add("a", programs=programs["old"], **addresses)
+    a.call("REGISTER", "web", STEADY, 80)
+    a.use_programs(programs["new"])
+    with pytest.raises(ServerError, match="event=node_too_old node=ancient .*upgrade all nodes to 1.2 first"):
+        a.replace()
+    c.wait_answer("web", [STEADY])
 
-    old.use_programs(programs["new"])
-    old.replace()
-    wait_until(lambda: any(row["host_name"] for row in listed(new, "web")), what="the agent names its host")
+    b = c.add("b", start=False)
+    b.expected_status = 1
+    b.launch()
+    assert b.process.wait(TIMEOUT_S) == 1 and b.log().count("event=node_too_old") == 1
+    assert [key for key in c.etcd.keys() if key.endswith("/b")] == []
 
-
-def test_an_old_node_accepts_the_authors_of_drains_and_holds(mixed, tmp_path):
-    old, new = mixed["old"], mixed["new"]
-    secret = new.cli("-s", f"unix:{new.unix_path}", "token", "create", "boss", "admin", "--yes").stdout.strip()
-    token = tmp_path / "token"
-    token.write_text(secret)
-    token.chmod(0o600)
-    writer = new.redis_unix(password=secret)
-    for line in ("REGISTER web 10.0.0.1 80 ID a", "REGISTER web 10.0.0.2 80 ID b", "REGISTER web 10.0.0.3 80 ID c",
-                 "DRAIN web a", "DEREGISTER web b HOLD 1h", "HOST 10.0.0.3 DRAIN"):
-        writer.execute_command(*line.split())
-    old.wait_log("event=host_drained")
-    rows = json.loads(old.cli("--token-file", token, "ls", "web", "--json").stdout)
-    assert {row["id"]: row["state"] for row in rows} == {"a": "draining", "c": "maintenance"}
-    with pytest.raises(redis.ResponseError, match="blocked"):
-        old.redis_unix(password=secret).execute_command("REGISTER", "web", "10.0.0.2", 80, "ID", "b")
-    assert "release 1.1" in new.cli("--token-file", token, "drain", "--self", check=False).stderr
-    assert "release 1.1" in new.cli("--token-file", token, "drain", "--host", "a@10.0.0.1", check=False).stderr
+    wait_until(lambda: a.cli("forget", "ancient", check=False).returncode == 0)
+    a.wait_log("event=features_enabled")
+    a.replace()
+    c.wait_answer("web", [STEADY])
 
 
-def test_old_node_presents_its_certificate(cluster, programs, tmp_path):
-    ca = Authority(tmp_path, "ca")
+def test_stopped_cluster_of_1_1_starts_and_a_late_old_node_locks_nobody_out(cluster):
     c = cluster(nodes=0)
-    for release in "old", "new":
-        pem, key = ca.issue(tmp_path / release, usage="serverAuth")
-        node = c.add(release, programs=programs[release],
-                     options={"registry.tls_cert": pem, "registry.tls_key": key, "registry.tls_ca": ca.pem})
-        node.redis_unix().execute_command("REGISTER", "web", f"10.0.0.{len(c)}", 80, "ID", release)
-    c.wait_answer("web", ["10.0.0.1", "10.0.0.2"])
-    for node, peer in zip(c, ("new", "old")):
-        assert node.redis_unix().execute_command("RENEW", "web", peer) > 0
-        assert "rejected the handshake" not in node.log()
-        node.wait_log(f"event=node_connected node={peer}")
+    c.etcd.ctl("put", "/rollcall/epoch", "format 1\n")
+    for name in "abc":
+        leave_key_of_1_1(c, name)
+    a, b = c.add("a"), c.add("b")
+    b.wait_log("event=features_limited node=c")
+    leave_key_of_1_1(c, "late")
+    a.restart()
+    b.call("REGISTER", "web", STEADY, 80, "HOLDER", "h")
+    c.wait_answer("web", [STEADY])
 
 
 def test_old_node_serves_what_the_name_has_chosen(mixed):

@@ -13,7 +13,7 @@ import redis
 import hosts
 import store_file
 from dns_client import DnsClient
-from listing import ids
+from listing import ids, listed
 from lone_host import LoneHost
 from ports import free_ports
 from rollcall_server import Server
@@ -147,6 +147,16 @@ def test_etcd(cluster, samples):
     assert_has_holders(node, samples)
     assert_has_grades(node, samples)
     assert "planned" in rollcall(node, samples, "silence").stdout
+
+
+def test_finding_overrules_a_state_that_was_stored_for_nodes_without_grades(cluster):
+    c = cluster(nodes=1)
+    c.etcd.ctl("put", "/rollcall/nodes/b", "address 127.0.0.1:9\ntoken t\nfeature_level 2\n")
+    for n, (state, finding) in enumerate([("passing", "failing"), ("critical", "suspected")]):
+        c.etcd.ctl("put", f"/rollcall/instances/web/{finding}", f"owner b\nstate {state}\nfinding {finding}\n"
+                   f"service web\nid {finding}\naddress 10.0.0.{n + 1}\nport 80\n\ncheck ttl 1h")
+    expected = {"failing": "critical", "suspected": "passing"}
+    wait_until(lambda: {row["id"]: row["state"] for row in listed(c[0], "web")} == expected)
 
 
 def test_local_snapshot(samples):

@@ -203,14 +203,14 @@ static void health_that_becomes_unknown_is_critical(void **state)
     assert_int_equal(only_item(f)->reports[1].stated.status, CHECK_CRITICAL);
 }
 
-static void the_source_text_is_printable_and_marks_a_drain(void **state)
+static void the_source_text_is_printable(void **state)
 {
     struct fixture *f = *state;
     const struct source_instance in = {.origin = "file \xc3\xa4~\x7f\n.json", .is_draining = true, .is_starting = true};
     assert_int_equal(put(f->source, "k", "10.0.0.2", NULL, in), 0);
     assert_true(only_item(f)->is_draining);
     assert_true(only_item(f)->is_starting);
-    assert_string_equal(attribute_text(only_item(f)->spec, ATTRIBUTE_SOURCE), "stopping file ??~??.json on app1");
+    assert_string_equal(attribute_text(only_item(f)->spec, ATTRIBUTE_SOURCE), "file ??~??.json on app1");
 }
 
 static void a_listing_removes_and_moves_only_its_own_instances(void **state)
@@ -356,7 +356,7 @@ int main(void)
         TEST(results_outlast_a_put_and_only_news_are_changes),
         TEST(a_removed_instance_is_not_probed),
         TEST(health_that_becomes_unknown_is_critical),
-        TEST(the_source_text_is_printable_and_marks_a_drain),
+        TEST(the_source_text_is_printable),
         TEST(a_listing_removes_and_moves_only_its_own_instances),
         TEST(a_crash_is_listed_until_the_instance_returns),
         cmocka_unit_test(only_the_oldest_crash_is_forgotten),

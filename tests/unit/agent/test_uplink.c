@@ -345,14 +345,6 @@ static void test_each_change_of_a_report_is_sent_at_once(void **state)
     w.reports[1].failing_s = 7;
     submit(&w);
     assert_sent("REPORT a critical CHECK 2 FAILURE timeout FAILING 7; ");
-
-    net_reply("HELLO", HELLO_1_0);
-    reload();
-    assert_sent("REPORT a critical CHECK 2; REGISTER a; REPORT a critical CHECK 2; ");
-    w.is_draining = true;
-    w.reports[1].status = CHECK_NONE;
-    submit(&w);
-    assert_sent("REGISTER a; DRAIN a; ");
 }
 
 static void test_a_starting_instance_reports_a_failure_only_to_replace_a_result(void **state)

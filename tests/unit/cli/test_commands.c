@@ -225,8 +225,6 @@ static void a_host_drains_itself_by_the_address_of_its_connection(void **state)
     expect("drain --self --off --json", CLI_OK,
            "> HOST @127.0.0.1 OFF\n< 0\nrollcall: warning: this host was not drained with this token\n{...\n");
     expect("drain --self", CLI_REFUSED, "> HOST @127.0.0.1 DRAIN\n" DENIED);
-    net_reply("HELLO", HELLO_1_0);
-    expect("drain --self", CLI_REFUSED, "rollcall: --self needs release 1.1 on all servers\n");
     net_a->socket_error = ECONNREFUSED;
     expect("drain --self", CLI_UNREACHABLE, "rollcall: ...\n");
 }
@@ -279,8 +277,7 @@ static void a_revocation_lists_what_the_token_has_left_behind(void **state)
 
 static void a_failure_to_list_is_an_error_only_with_purge(void **state)
 {
-    expect("token revoke ci", CLI_OK, REVOKED "< -BADARG what\n" CANNOT "the server is older than 1.1\n");
-    expect("token revoke ci --purge", CLI_REFUSED, REVOKED "< -BADARG what\n" CANNOT "the server is older than 1.1\n");
+    expect("token revoke ci", CLI_OK, REVOKED "< -BADARG what\n" CANNOT "BADARG what\n");
     expect("token revoke ci --purge", CLI_REFUSED, REVOKED "< -NOPERM denied\n" CANNOT "NOPERM denied\n");
     expect("token revoke ci --purge", CLI_REFUSED, REVOKED "< 'OK'\n" CANNOT "unexpected reply\n");
     expect("token revoke ci --purge", CLI_REFUSED,
@@ -334,7 +331,8 @@ static void a_purge_continues_after_a_full_list(void **state)
 
 #define ZONE        "export --format zone --domain d"
 #define NO_SERVICES "> LIST\n< []\n"
-#define INSTANCE    "{'id':'a','address':'10.0.0.5','port':80,'served':true,'tags':['t']}"
+#define RECORDS     "'records':{'':['A','SRV'],'t':['A','SRV']}"
+#define INSTANCE    "{'id':'a','address':'10.0.0.5','port':80,'served':true,'tags':['t']," RECORDS "}"
 #define TARGET      "{'address':'10.1.0.1:81','weight':1}"
 #define SOA_END     "...\t60 10 86400 5 )\n"
 
@@ -375,7 +373,7 @@ static void static_names_and_delegations_hide_registered_names(void **state)
 static void omissions_are_reported_for_each_service(void **state)
 {
     expect("export --format haproxy a b", CLI_OK,
-           "> LIST a...\n< [{'id':'a','address':'10.0.0.5','served':true}]\n> LIST b...\n< [" INSTANCE "]\n"
+           "> LIST a...\n< [{'id':'a','address':'10.0.0.5','served':true," RECORDS "}]\n> LIST b...\n< [" INSTANCE "]\n"
            "...a: omitted 1 instance without a port\n# Generated ...    server a 10.0.0.5:80 weight 1 check\n");
     expect("export --format hosts", CLI_OK,
            "> LIST\n< [{'name':'a'},{'name':'b.c'}]\n"

@@ -145,13 +145,11 @@ static void hidden_service_is_warned_about_once(void **state)
     assert_step(CLI_OK, "a: REGISTER w.b x 80 HOLDER h; ", "");
 }
 
-static void holder_has_a_default_but_is_not_sent_to_an_old_server(void **state)
+static void holder_has_a_default(void **state)
 {
     f.registration.holder = NULL;
     restart();
     assert_string_not_equal(f.keepalive.lease.holder, "");
-    net_reply("HELLO", HELLO_1_0);
-    assert_step(CLI_OK, "a: REGISTER web x 80; ", "");
 }
 
 static void holder_option_has_a_limit(void **state)
@@ -327,7 +325,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(each_registration_is_announced_and_a_renewal_is_not, set_up, tear_down),
         cmocka_unit_test_setup_teardown(json_names_the_event, set_up, tear_down),
         cmocka_unit_test_setup_teardown(hidden_service_is_warned_about_once, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(holder_has_a_default_but_is_not_sent_to_an_old_server, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(holder_has_a_default, set_up, tear_down),
         cmocka_unit_test_setup_teardown(holder_option_has_a_limit, set_up, tear_down),
         cmocka_unit_test_setup_teardown(renew_timeout_shortens_the_interval, set_up, tear_down),
         cmocka_unit_test_setup_teardown(restart_of_the_server_is_no_error, set_up, tear_down),

@@ -8,9 +8,9 @@
 #include "base/buf.h"
 #include "client/lease.h"
 
-enum { CHANGES = 0, RENEWAL = 1, OLD_SERVER = 2 };
+enum round { CHANGES, RENEWAL };
 
-static void assert_plan(struct lease *l, int flags, const char *expected)
+static void assert_plan(struct lease *l, enum round round, const char *expected)
 {
     static const char *const names[] = {
         [SEND_REGISTER] = "register",     [SEND_RENEW] = "renew",
@@ -19,7 +19,7 @@ static void assert_plan(struct lease *l, int flags, const char *expected)
         [SEND_DEREGISTER] = "deregister", [SEND_DEREGISTER_CRASHED] = "deregister-crashed",
     };
     struct buf text = {0};
-    const struct lease_plan plan = lease_plan(l, (flags & RENEWAL) != 0, (flags & OLD_SERVER) == 0);
+    const struct lease_plan plan = lease_plan(l, round == RENEWAL);
     for (size_t i = 0; i < plan.n; i++)
         buf_printf(&text, "%s%s", i > 0 ? " " : "", names[plan.requests[i]]);
     assert_string_equal(buf_cstr(&text), expected);
@@ -149,8 +149,7 @@ static void test_removal(void **state)
     assert_plan(&l, CHANGES, "deregister");
     assert_true(l.names_holder);
     assert_plan(&l, CHANGES, "");
-    assert_plan(&l, RENEWAL | OLD_SERVER, "deregister");
-    assert_false(l.names_holder);
+    assert_plan(&l, RENEWAL, "deregister");
     l.goal = LEASE_CRASHED;
     assert_plan(&l, CHANGES, "deregister-crashed");
     assert_int_equal(succeed(&l, SEND_DEREGISTER_CRASHED), OUTCOME_REMOVED);
@@ -165,17 +164,9 @@ static void test_instance_without_an_id_is_not_removed(void **state)
     assert_plan(&l, RENEWAL, "");
 }
 
-static void test_old_server_gets_a_plain_drain(void **state)
+static void test_predecessors_marked_drain_is_lifted(void **state)
 {
-    struct lease l = registered(30);
-    l.goal = LEASE_DRAINED;
-    assert_plan(&l, OLD_SERVER, "drain reports");
-    l.goal = LEASE_SERVED;
-    assert_plan(&l, OLD_SERVER, "failures register reports");
-
-    l.marks_drains = true;
-    l.goal = LEASE_DRAINED;
-    assert_plan(&l, OLD_SERVER, "failures register drain reports");
+    struct lease l = {.service = "web", .id = "a", .may_be_on_server = true, .has_marked_drain = true};
     l.goal = LEASE_SERVED;
     assert_plan(&l, CHANGES, "failures drain-off register reports");
     (void)succeed(&l, SEND_DRAIN_OFF);
@@ -192,16 +183,6 @@ static void test_superseded_lease_waits_for_the_other(void **state)
     assert_plan(&l, RENEWAL, "renew");
     (void)reject(&l, SEND_RENEW, "NOLEASE no instance");
     assert_plan(&l, CHANGES, "register reports");
-}
-
-static void test_holder_is_registered_after_an_upgrade(void **state)
-{
-    struct lease l = {.service = "web", .goal = LEASE_SERVED};
-    assert_plan(&l, OLD_SERVER, "register reports");
-    (void)grant(&l, 30);
-    assert_plan(&l, RENEWAL | OLD_SERVER, "failures renew reports");
-    assert_plan(&l, RENEWAL, "failures register reports");
-    assert_true(l.names_holder);
 }
 
 static void test_predecessors_instance(void **state)
@@ -221,15 +202,14 @@ static void test_instance_is_removed_if_the_reply_to_register_was_lost(void **st
     assert_plan(&l, CHANGES, "deregister");
 }
 
-static void test_marked_drain_is_repeated_without_a_holder_and_never_lifted(void **state)
+static void test_predecessors_instance_gets_a_holder_before_its_drain(void **state)
 {
-    struct lease l = registered(30);
-    l.marks_drains = true;
+    struct lease l = {.service = "web", .id = "a", .may_be_on_server = true, .has_marked_drain = true};
     l.goal = LEASE_DRAINED;
-    assert_plan(&l, OLD_SERVER, "failures register drain reports");
-    assert_false(l.names_holder);
+    assert_plan(&l, CHANGES, "failures register drain reports");
+    assert_true(l.names_holder);
     (void)grant(&l, 30);
-    assert_plan(&l, RENEWAL | OLD_SERVER, "failures renew drain reports");
+    assert_plan(&l, RENEWAL, "drain renew reports");
 }
 
 static void test_only_a_refused_registration_is_repeated(void **state)
@@ -275,12 +255,11 @@ int main(void)
         cmocka_unit_test(test_own_drain_ends_without_drain_off),
         cmocka_unit_test(test_removal),
         cmocka_unit_test(test_instance_without_an_id_is_not_removed),
-        cmocka_unit_test(test_old_server_gets_a_plain_drain),
+        cmocka_unit_test(test_predecessors_marked_drain_is_lifted),
         cmocka_unit_test(test_superseded_lease_waits_for_the_other),
-        cmocka_unit_test(test_holder_is_registered_after_an_upgrade),
         cmocka_unit_test(test_predecessors_instance),
         cmocka_unit_test(test_instance_is_removed_if_the_reply_to_register_was_lost),
-        cmocka_unit_test(test_marked_drain_is_repeated_without_a_holder_and_never_lifted),
+        cmocka_unit_test(test_predecessors_instance_gets_a_holder_before_its_drain),
         cmocka_unit_test(test_only_a_refused_registration_is_repeated),
         cmocka_unit_test(test_reply_to_register_needs_an_id_and_three_items),
         cmocka_unit_test(test_accepted_renewal_ends_the_wait_for_the_other),

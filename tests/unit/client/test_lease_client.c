@@ -128,13 +128,6 @@ static void requests_name_the_holder(void **state)
     assert_sends(step(), "a: DEREGISTER web 1 CRASHED HOLDER h; ");
 }
 
-static void old_server_gets_no_holder(void **state)
-{
-    net_reply("HELLO", HELLO_1_0);
-    register_lease()->goal = LEASE_CRASHED;
-    assert_sends(step(), "a: DEREGISTER web 1 CRASHED; ");
-}
-
 static void failures_precede_the_renewal_and_each_reply_has_an_outcome(void **state)
 {
     register_lease();
@@ -173,6 +166,14 @@ static void pipelines_are_long_but_within_the_limit(void **state)
 
 /* ── time ── */
 
+static void level_0_of_a_starting_node_changes_no_request(void **state)
+{
+    net_reply("HELLO", HELLO_LEVEL_0("1.2.0"));
+    register_lease();
+    assert_sends(step_when_due(), "a: RENEW web 1 HOLDER h; ");
+    assert_int_equal(net.n_heartbeats, 1);
+}
+
 static void shortest_lease_sets_the_interval_from_the_start_of_the_round(void **state)
 {
     assert_sends(step(), "");
@@ -182,11 +183,11 @@ static void shortest_lease_sets_the_interval_from_the_start_of_the_round(void **
     assert_int_equal(due_in_ms(), RENEW_MS - 100);
     net.lease_s = 60;
     register_lease();
-    assert_int_equal(due_in_ms(), RENEW_MS - 200);
+    assert_int_equal(due_in_ms(), RENEW_MS - 300); /* A heartbeat has preceded the round. */
     net.lease_s = 6;
     register_lease();
     assert_int_equal(due_in_ms(), 2000 - 100);
-    fake_now_ms = f.client.due_ms - 1;
+    fake_now_ms = f.client.due_ms - 100 - 1; /* The heartbeat takes 100 ms. */
     assert_sends(step(), "");
     assert_int_equal(step_when_due(), 0);
     assert_int_equal(due_in_ms(), 2000 - 100);
@@ -427,10 +428,10 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(requests_name_the_holder, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(old_server_gets_no_holder, set_up, tear_down),
         cmocka_unit_test_setup_teardown(failures_precede_the_renewal_and_each_reply_has_an_outcome, set_up, tear_down),
         cmocka_unit_test_setup_teardown(removal_comes_after_registrations_and_drains, set_up, tear_down),
         cmocka_unit_test_setup_teardown(pipelines_are_long_but_within_the_limit, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(level_0_of_a_starting_node_changes_no_request, set_up, tear_down),
         cmocka_unit_test_setup_teardown(shortest_lease_sets_the_interval_from_the_start_of_the_round, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(backoff_grows_but_stays_within_the_interval, set_up, tear_down),

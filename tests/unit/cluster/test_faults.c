@@ -387,7 +387,10 @@ static void reclaimed_instances_keep_their_revision(void **state)
     cluster_fixture_run(&fixture, 9000);
     etcd_model_set_quorum(fixture.etcd, true);
     (void)host_trace(&a);
+    uint64_t before = host_find(&a, "web", "y")->revision;
     rewrite_keys(keys);
+    for (int ms = 0; ms < 1000 && host_find(&a, "web", "y")->revision == before; ms++)
+        cluster_fixture_run(&fixture, 1); /* The watch may still be backing off. */
     /* The instances are not reclaimed until the node has written its node key. */
     assert_trace(&a, "web/x of a, web/y of a");
     uint64_t revision = host_find(&a, "web", "y")->revision;

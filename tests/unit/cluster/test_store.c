@@ -339,11 +339,14 @@ static void kv_state_is_replicated(void **state)
     host_join(&b, &fixture, "b");
     assert_int_equal(host_set_kv(&a, "mail/1", "x"), 0);
     assert_int_equal(host_set_kv(&a, "mail/2", "y"), 0);
-    assert_int_equal(host_set_kv(&b, "all/1", "z"), 0);
     assert_int_equal(host_set_kv(&b, "mail/3", "b does not lead"), ERR_UNAVAILABLE);
     cluster_fixture_run(&fixture, 100);
     assert_string_equal(host_received_kv(&b), "mail/1=x mail/2=y");
+    (void)host_received_kv(&a); /* A writer receives its own value if the event follows the response. */
+    assert_int_equal(host_set_kv(&b, "all/1", "z"), 0);
+    cluster_fixture_run(&fixture, 100);
     assert_string_equal(host_received_kv(&a), "all/1=z");
+    (void)host_received_kv(&b);
     assert_int_equal(host_set_kv(&a, "mail/1", ""), 0);
     assert_int_equal(host_set_kv(&a, "all/1", "a"), 0);
     cluster_fixture_run(&fixture, 100);

@@ -120,8 +120,8 @@ static void test_only_the_best_offers_of_live_nodes_count(void **state)
         {{"4,127.0.0.1", "2,10.0.0.1", "1,10.0.0.2", "3,10.0.0.3"}, "10.0.0.2 "},
         {{"1,10.0.0.1", "!0,10.0.0.2", "!1,10.0.0.3"}, "10.0.0.1 "},
         {{"!0,10.0.0.1", "1,10.0.0.2"}, "10.0.0.1 "}, /* A node that responds is alive, even without etcd. */
-        /* A node of 1.0 counts only beside one that listens on port 53. */
-        {{"0,10.0.0.1", "", "!", "1,10.0.0.3"}, "10.0.0.1 10.9.0.1 "},
+        /* A node whose offer is unknown does not count. */
+        {{"0,10.0.0.1", "", "!", "1,10.0.0.3"}, "10.0.0.1 "},
         {{"1,10.0.0.1", ""}, "10.0.0.1 "},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++)

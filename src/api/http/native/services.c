@@ -276,8 +276,6 @@ enum http_outcome api_drain_host(struct http_call *call)
         return fail_params(call);
     if (!read_drain(call, &is_off))
         return HTTP_RESPONDED;
-    if (strchr(ev.id, '@') != NULL && !nodes_may_use(call->server->nodes, FEATURE_OWN_HOST))
-        return http_fail(call, 400, OWN_HOST_TOO_NEW);
     ev.u.override = (struct override_request){.reason = http_param(call, "reason"), .is_off = is_off};
     return run_write(call, ev);
 }
@@ -300,12 +298,10 @@ enum http_outcome api_silence(struct http_call *call)
     if (s->notify == NULL)
         return http_fail(call, 503, "alerts are not available");
     if (call->step == 0) {
-        call->event = (struct event){.type = EVENT_SYNC};
         int rc = notify_request_silence(s->notify, s->deps->registry, &request, s->time, &call->event, &e);
         if (rc != 0)
             return http_fail(call, status_of(rc), "%s", e.text);
-        if (call->event.type == EVENT_SILENCE)
-            return HTTP_EVENT;
+        return HTTP_EVENT;
     }
     if (!api_begin(call, &j))
         return HTTP_RESPONDED;

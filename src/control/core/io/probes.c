@@ -255,18 +255,8 @@ void probes_run(struct probes *p, const struct probe_job *job)
         on_done(p, job->probe, &(struct probe_result){.status = CHECK_NONE, .summary = e.text});
 }
 
-/* Names the parts of a check that another node could not parse, or returns NULL. */
-static const char *unknown_to_older_nodes(const struct probes *p, const struct check_spec *check)
-{
-    if (check->has_stream_payload && !nodes_may_use(p->deps.nodes, FEATURE_STREAM_PAYLOAD))
-        return "body and match for this type";
-    if (check->interval_ms > CHECK_DAY_MS && !nodes_may_use(p->deps.nodes, FEATURE_LONG_CHECK))
-        return "durations above 24h";
-    return NULL;
-}
-
-/* Called for each registration. Returns ERR_BADARG if the guard is certain to deny the target of one of its checks, or
- * if another node could not parse one, and 0 otherwise. Host names are judged when they are probed. */
+/* Called for each registration. Returns ERR_BADARG if the guard is certain to deny the target of one of its checks,
+ * and 0 otherwise. Host names are judged when they are probed. */
 static int verify_targets(void *arg, const struct event *ev, struct err *e)
 {
     struct probes *p = arg;
@@ -275,11 +265,6 @@ static int verify_targets(void *arg, const struct event *ev, struct err *e)
     char label[CHECK_LABEL_MAX];
     for (size_t k = 0; k < job.spec->n_checks; k++) {
         job.check_spec = &job.spec->more->checks[k];
-        const char *too_new = unknown_to_older_nodes(p, job.check_spec);
-        if (too_new != NULL)
-            return err_set(e, ERR_BADARG,
-                           "check \"%.100s\": %s need release 1.1 on all nodes; upgrade or forget the older nodes",
-                           check_label(job.check_spec, label), too_new);
         if (job.check_spec->type == CHECK_TTL)
             continue;
         if (refresh_guard(p, NULL) != 0)

@@ -27,8 +27,7 @@ struct probes_module_deps {
 };
 
 extern const struct module probes_module;
-/* Creates the prober, and makes the registry reject registrations whose checks have a denied target, or
- * options that an older node lacks. */
+/* Creates the prober, and makes the registry reject registrations whose checks have a denied target. */
 int probes_module_start(struct probes *p, const struct probes_module_deps *deps, const struct module_settings *settings,
                         struct err *e) MUST_CHECK;
 

@@ -537,7 +537,7 @@ int notify_module_start(struct alerting *n, const struct notify_module_deps *dep
     history_init(&n->history, n->tracker, &(struct history_callbacks){.arg = n, .save = on_save});
     if (!is_clustered(n))
         return 0;
-    notify_join_cluster(n->notify, deps->nodes);
+    notify_join_cluster(n->notify);
     senders_init(&n->senders, n->notify, deps->nodes);
     return 0;
 }

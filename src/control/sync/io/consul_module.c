@@ -135,7 +135,7 @@ static void lend_tags(void *arg, const struct instance *i, const struct instance
 {
     const struct consul_import *m = arg;
     const struct check_spec *fallback = i->service->policy.check;
-    if (spec_is_from_consul(spec) || !nodes_may_use(m->deps.nodes, FEATURE_CONSUL_IMPORT))
+    if (spec_is_from_consul(spec))
         return;
     if (!m->has_listing && i->spec != NULL) /* It keeps what it borrowed before the restart. */
         for (size_t k = spec_n_registered_tags(i->spec); k < i->spec->n_tags; k++)
@@ -241,8 +241,6 @@ static bool may_write(struct consul_import *m)
     const struct owner *reader = first_reader(nodes);
     bool is_writer = reader != NULL ? reader == nodes->self : m->deps.role->is_leader;
     if (!has_registry || !is_writer || m->deps.role->is_joining)
-        return false;
-    if (!nodes_may_use(nodes, FEATURE_CONSUL_IMPORT))
         return false;
     if (nodes == NULL || m->state != CONSUL_OFF)
         return true;

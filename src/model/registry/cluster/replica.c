@@ -141,7 +141,6 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
         entry_append(r, e, now_ms);
     e->pub.drains = c->rec->drains;
     e->pub.has_passed = c->rec->has_passed;
-    e->is_disguised = c->rec->is_disguised;
     entry_set_verdict(r, e, verdict_of(c->rec->state, c->rec->finding));
     if (c->keeps_results)
         set_overlay(r, e, known);

@@ -148,39 +148,9 @@ struct verdict entry_desired_verdict(const struct entry *e, uint64_t now_ms)
     return health;
 }
 
-void registry_set_nodes(struct registry *r, const struct node_list *nodes)
-{
-    r->nodes = nodes;
-}
-
-static bool is_left_to_names(const struct entry *e, enum finding finding)
-{
-    enum grade grade = finding_rules[finding].grade;
-    bool has_older_nodes = !nodes_may_use(service_of(e)->registry->nodes, FEATURE_GRADES);
-    return has_older_nodes && grade != GRADE_UP && grade != GRADE_DOWN && !e->is_static;
-}
-
-bool entry_needs_disguise(const struct entry *e, struct verdict v)
-{
-    if (!is_left_to_names(e, v.finding))
-        return false;
-    bool is_named = instance_would_be_chosen(&e->pub, GRADE_LAST_RESORT);
-    if (finding_rules[v.finding].grade == GRADE_DOUBTFUL)
-        is_named = instance_would_be_named(&e->pub, GRADE_DOUBTFUL);
-    return is_named != instance_state_is_healthy(v.state);
-}
-
-bool entry_may_need_disguise(const struct entry *e)
-{
-    return finding_is_notable(e->pub.stored_finding) && is_left_to_names(e, e->pub.stored_finding);
-}
-
 bool entry_is_outdated(const struct entry *e, uint64_t now_ms)
 {
-    const struct verdict stored = instance_stored_verdict(&e->pub);
-    if (!verdict_equal(entry_desired_verdict(e, now_ms), stored))
-        return true;
-    return entry_may_need_disguise(e) && entry_needs_disguise(e, stored) != e->is_disguised;
+    return !verdict_equal(entry_desired_verdict(e, now_ms), instance_stored_verdict(&e->pub));
 }
 
 /* ── deadlines ── */

@@ -35,13 +35,8 @@ struct verdict entry_health(const struct entry *e, uint64_t now_ms);
 /* Returns the verdict that the instance should have now: lost if it already is; else draining if it is drained;
  * else the result of entry_health, unless that is a recovery that the quota postpones. */
 struct verdict entry_desired_verdict(const struct entry *e, uint64_t now_ms);
-/* Returns store_op.is_disguised for a write of the verdict. Older nodes are to serve the instance if the name of its
- * service would have it, or if it is doubtful and any name would. */
-bool entry_needs_disguise(const struct entry *e, struct verdict v);
-/* Returns whether the stored verdict differs from entry_desired_verdict, or misleads an older node. */
+/* Returns whether the stored verdict differs from entry_desired_verdict. */
 bool entry_is_outdated(const struct entry *e, uint64_t now_ms);
-/* Returns whether the result of entry_needs_disguise can change with other instances, so that it has to be polled. */
-bool entry_may_need_disguise(const struct entry *e);
 
 uint64_t checks_due_ms(const struct entry *e);          /* Earliest expiry of a TTL check, or UINT64_MAX. */
 void remove_postpone(struct entry *e, uint64_t now_ms); /* `remove=` counts only failures that no name serves. */

@@ -206,11 +206,11 @@ static bool is_supported(const struct instance *i, bool is_blind, uint64_t now_m
 }
 
 /* Returns whether only the overlay has the silence, because etcd is full. That does not keep leases from expiring. */
-static bool is_silent_in_overlay(const struct registry *r, const struct instance *i)
+static bool is_silent_in_overlay(const struct instance *i)
 {
     if (!instance_is_overdue(i) || i->overlaid == STATE_NONE)
         return false;
-    return spec_has_keeper(i->spec) && nodes_may_use(r->nodes, FEATURE_GRADES);
+    return spec_has_keeper(i->spec);
 }
 
 void silence_review(const struct registry *r, struct entry *e, uint64_t now_ms)
@@ -219,7 +219,7 @@ void silence_review(const struct registry *r, struct entry *e, uint64_t now_ms)
     struct instance_checks *c = i->checks;
     if (i->owner != NULL || i->state == STATE_LOST)
         return;
-    bool is_unstored = !i->is_silent && is_silent_in_overlay(r, i);
+    bool is_unstored = !i->is_silent && is_silent_in_overlay(i);
     if (!i->is_silent && !is_unstored)
         return;
     c->renewed_ms = silence_renewed_ms(e);

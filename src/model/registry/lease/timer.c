@@ -27,12 +27,11 @@ uint64_t instance_state_end_ms(const struct instance *i)
 }
 
 /* Returns when a registered instance expires, or its flap suppression, its retention or its RENEW_TIMEOUT ends, or its
- * client counts as silent. While the quota postpones its recovery, or older nodes depend on
- * the choice of its names, it is looked at regularly. */
+ * client counts as silent. While the quota postpones its recovery, it is looked at regularly. */
 static uint64_t timeout_ms(const struct entry *e, uint64_t now_ms)
 {
     uint64_t end_ms = instance_state_end_ms(&e->pub);
-    if (e->pub.state != STATE_LOST && (quota_postpones_recovery(e, now_ms) || entry_may_need_disguise(e)))
+    if (e->pub.state != STATE_LOST && quota_postpones_recovery(e, now_ms))
         end_ms = now_ms + RETRY_MS;
     if (e->pub.state == STATE_LOST) /* A failed delete waits for its retry. */
         end_ms = MAX(end_ms, (uint64_t)e->retry_ms);

@@ -20,8 +20,6 @@
 #define OVERRIDE_TOKEN_MAX  63
 #define OVERRIDE_VALUE_SIZE 400 /* Buffer size for an encoded value. */
 
-#define OWN_HOST_TOO_NEW "a drain of TOKEN@ADDRESS needs release 1.1 on all nodes"
-
 struct effects;
 struct registry;
 struct writer;

@@ -6,8 +6,8 @@
  * TIME is the Unix time of the change in microseconds. It increases with each change of a name, so that a node can tell
  * that a restored etcd has an older value. A revocation is a value and not a deletion for the same reason, and so that
  * a backup cannot undo it. HASH is the SHA-256 digest of the secret. Each ENDED is the start of the digest of an
- * earlier secret of the name, newest first, which cannot be used again. AUTHOR is the token that has created this one;
- * an older release reads it as a comment. The registry does not interpret the rights; see model/access/access.h. */
+ * earlier secret of the name, newest first, which cannot be used again. AUTHOR is the token that has created this one.
+ * The registry does not interpret the rights; see model/access/access.h. */
 #ifndef MODEL_REGISTRY_TOKEN_TOKEN_H
 #define MODEL_REGISTRY_TOKEN_TOKEN_H
 

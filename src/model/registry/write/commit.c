@@ -136,7 +136,6 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     e->is_unsaved = false;
     e->is_static = op->cause == OP_ADD_STATIC; /* All other registrations are in the store. */
     e->pub.drains = op->drains;
-    e->is_disguised = op->is_disguised;
     entry_set_verdict(r, e, op->verdict);
     revision_advance(r, update->revision);
     struct registry_change *change = change_add(r, out, e, kind, old_state);
@@ -259,7 +258,6 @@ static void change_state(struct registry *r, const struct op *op, uint64_t revis
     bool has_new_state = op->verdict.state != old || e->pub.overlaid != STATE_NONE || op->drains != e->pub.drains;
     bool has_new_finding = op->verdict.finding != e->pub.finding;
     bool has_new_tags = op->spec != NULL;
-    e->is_disguised = op->is_disguised;
     if (!has_new_state && !has_new_finding && !has_new_tags)
         return;
     if (has_new_tags)

@@ -160,7 +160,6 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
     if (op->actor.token[0] != '\0')
         to->actor = &op->actor;
     to->report = op->report;
-    to->is_disguised = op->is_disguised;
     to->has_lost_address = instance_has_lost_address(i, to->spec);
     to->prefers_takeover = op->kind == STORE_PROXY && is_timed_renewal(op);
     if (op->kind == STORE_STATE && (op->verdict.state == STATE_CRITICAL || op->verdict.state == STATE_HELD))
@@ -172,7 +171,6 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
     struct entry *e = op->entry;
     must(e->pending == NULL);
     e->pending = op;
-    op->is_disguised = kind != STORE_DELETE && entry_is_registered(e) && entry_needs_disguise(e, op->verdict);
     struct instance_spec *d = op->spec != NULL ? op->spec : e->pub.spec;
     struct store_op *to = &op_send(r, op, kind, out)->u.persist;
     quota_reserve(r, op);

@@ -51,7 +51,6 @@ struct op {
     uint64_t request;
     struct verdict verdict;  /* To be written, together with the next two. */
     uint32_t drains;         /* enum drain */
-    bool is_disguised;       /* See struct store_op. */
     enum store_op_kind kind; /* Set when the operation is sent to the store. */
     uint64_t ticket;
     struct quota_reservation reservation;

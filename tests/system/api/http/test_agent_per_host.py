@@ -9,6 +9,7 @@ import os
 import pytest
 
 import consul_hosts
+import store_file
 from certificates import reload
 from consul_hosts import ADDRESSES, EXPORTER, SHARED_IDS, TTL, named, parsed, passing
 from hosts import Hosts
@@ -176,14 +177,15 @@ def test_containers_of_two_nodes_have_the_same_address(cluster):
         assert c.stop() == []
 
 
-def test_instances_of_an_earlier_release_keep_working(server, release_1_0):
-    s = server(programs=release_1_0, config="", options={"store.type": "sqlite", "store.path": "{directory}/store.db"})
+def test_instances_of_an_earlier_release_keep_working(server):
+    s = server(config="", options={"store.type": "sqlite", "store.path": "{directory}/store.db"})
     call = caller(s)
     for n in ADDRESSES:
         register(call, n, ID=f"web:{n}")
-    s.use_programs(os.path.dirname(os.environ["ROLLCALLD"]))
+    s.stop()
+    store_file.omit_additions_of_1_2(s.path("store.db"))
     s.write("rollcalld.conf", "[http]\nagent_per_host = yes\n")
-    s.restart()
+    s.start()
     register(call, 1, ID="web:1")
     register(call, 1, ID="web:2", Port=81)
     assert sorted(call(1, "GET", "agent/services")[1]) == ["web:1", "web:2"] and ports(s) == [80, 80, 80, 81]

@@ -1,14 +1,13 @@
 """Revoking or replacing a token ends what it has taken, and rotating one costs an honest client nothing."""
 
 import json
-import os
 import socket
 
 import pytest
 
+import store_file
 from access_fixture import private_file
 from cli_process import CliProcess
-from listing import pairs
 from resp_client import Error
 from stored_tokens import Admin, digest, is_valid, login
 from waiting import stays, wait_until
@@ -84,14 +83,8 @@ def test_agent_takes_its_instance_back(site, start_agent, rights, holder):
     steal_and_revoke(site, rights, holder)
 
 
-def test_agent_of_1_1_takes_its_instance_back(site, start_agent, release_1_1):
-    start_agent(site.s, "--token-file", site.token_file, programs=release_1_1)
-    steal_and_revoke(site, "write=web", "HOLDER {holder}")
-
-
 def test_agent_takes_its_instance_back_in_a_cluster(cluster, start_agent, tmp_path):
     first, second = cluster(nodes=2).nodes
-    wait_until(lambda: all(pairs(node.call("HELLO"))["feature_level"] >= 2 for node in (first, second)))
     site = Site(first, tmp_path)
     wait_until(lambda: is_valid(second, site.token_file.read_text()))
     start_agent(second, "--token-file", site.token_file)
@@ -125,17 +118,18 @@ def test_replacing_a_secret_ends_its_leases(server, tmp_path, rights):
     assert site.cli("token", "create", "stolen", rights, "--replace", stdin="").stdout != "", "nothing is at stake"
 
 
-def test_replacing_a_secret_ends_a_lease_of_1_1(server, tmp_path, release_1_1):
+def test_replacing_a_secret_ends_a_lease_of_1_1(server, tmp_path):
     options = {"registry.lease_default": "3s", "registry.lease_min": "1s", "store.type": "sqlite",
                "store.path": "{directory}/registry.db"}
-    site = Site(server(options=options, programs=release_1_1), tmp_path)
+    site = Site(server(options=options), tmp_path)
     with socket.create_server(("0.0.0.0", 0), backlog=1000) as backend:
         port = backend.getsockname()[1]
         site.send(site.token_file.read_text(), f"REGISTER web {HONEST} {port} ID honest HOLDER h CHECK tcp://")
         site.send(site.create("stolen", "write=web"), f"REGISTER web {THIEF} {port} ID thief HOLDER t CHECK tcp://")
         wait_until(lambda: [row["silent"] for row in site.rows()] == ["checked"] * 2)
-        site.s.use_programs(os.path.dirname(os.environ["ROLLCALLD"]))
-        site.s.restart()
+        site.s.stop()
+        store_file.omit_additions_of_1_2(site.s.path("registry.db"))
+        site.s.start()
         site.create("stolen", "write=web", "--replace", "--yes")
         site.wait_for(HONEST)
         stays(lambda: site.addresses() == [HONEST], 1, "the silent instance of another token is served")

@@ -2,7 +2,6 @@
 
 import json
 
-from listing import pairs
 from resp_client import Error
 from stored_tokens import Admin, is_valid, login
 from waiting import wait_until
@@ -82,7 +81,6 @@ def test_authors_outlast_a_restart_except_for_holds(server, tmp_path):
 
 def test_purge_at_another_node(cluster, tmp_path):
     first, second = cluster(nodes=2).nodes
-    wait_until(lambda: all(pairs(node.call("HELLO"))["feature_level"] > 0 for node in (first, second)))
     admin = Admin(first, tmp_path)
     leave_things(admin, first)
     send(second, admin.secret)

@@ -171,14 +171,6 @@ def test_node_that_starts_without_etcd_announces_its_peers(company):
     wait_announced(company, expected, at=[NODES[1]], timeout=1)
 
 
-def test_node_of_the_old_release_is_announced(company, release_1_0):
-    c = company.start_cluster()
-    c[2].stop()
-    company.add_node(2, "ADDRESS:53", programs=release_1_0)
-    c[0].wait_log("event=features_limited")
-    wait_announced(company, NODES, at=NODES[:2])
-
-
 def test_wildcard_follows_the_address_of_the_host(company, server):
     host, moved = company.hosts[0], f"{hosts.NETWORK}99"
     host.run("ip", "link", "add", "docker0", "type", "bridge")

@@ -188,17 +188,6 @@ static void silences_and_dismissals_need_the_right_to_write(void **state)
     notify_free(f.server.notify);
 }
 
-static void own_host_drain_waits_for_all_nodes_to_be_upgraded(void **state)
-{
-    static const struct owner self = {.name = "n1"};
-    static struct node_list nodes = {.self = &self};
-    f.server.nodes = &nodes;
-    expect("PUT /v1/hosts/ci@10.0.0.5?drain=yes", 400, "needs release 1.1 on all nodes");
-    expect("PUT /v1/hosts/10.0.0.5?drain=yes", 200, "{'safe_s':");
-    nodes.feature_level = FEATURE_LEVEL_OWN;
-    expect("PUT /v1/hosts/ci@10.0.0.5?drain=yes", 200, "{'safe_s':");
-}
-
 static void instance_shows_its_membership(void **state)
 {
     register_web();
@@ -394,7 +383,6 @@ int main(void)
         TEST(foreign_pages_cannot_write),
         TEST(removal_reports_whether_anything_matched),
         TEST(silences_and_dismissals_need_the_right_to_write),
-        TEST(own_host_drain_waits_for_all_nodes_to_be_upgraded),
         TEST(instance_shows_its_membership),
         TEST(instance_shows_the_kind_of_failure_and_that_it_is_stopping),
         TEST(invalid_dns_queries_are_explained),

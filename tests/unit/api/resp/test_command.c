@@ -98,9 +98,10 @@ static void silences_are_listed(void **state)
     expect(
         "SILENCE\n",
         "*2\r\n%6\r\n$7\r\nservice\r\n$4\r\ndb-*\r\n$8\r\nuntil_us\r\n:1700007200000000\r\n$12\r\n"
-        "remaining_ms\r\n:7191000\r\n$4\r\nnote\r\n$6\r\na move\r\n$6\r\nauthor\r\n$0\r\n\r\n$5\r\nsaved\r\n#t\r\n"
+        "remaining_ms\r\n:7191000\r\n$4\r\nnote\r\n$6\r\na "
+        "move\r\n$6\r\nauthor\r\n$9\r\nanonymous\r\n$5\r\nsaved\r\n#t\r\n"
         "%6\r\n$7\r\nservice\r\n$3\r\nweb\r\n$8\r\nuntil_us\r\n:1700000030000000\r\n$12\r\nremaining_ms\r\n:21000\r\n"
-        "$4\r\nnote\r\n$0\r\n\r\n$6\r\nauthor\r\n$0\r\n\r\n$5\r\nsaved\r\n#t\r\n");
+        "$4\r\nnote\r\n$0\r\n\r\n$6\r\nauthor\r\n$9\r\nanonymous\r\n$5\r\nsaved\r\n#t\r\n");
     expect("SILENCE db-* 0\n", "+OK\r\n");
     expect_start("SILENCE\n", "*1\r\n");
     expect_start("SILENCE web\n", "-BADARG missing duration; example:");
@@ -599,11 +600,7 @@ static void a_token_leaves_behind_what_it_has_done_to_others(void **state)
     use_token("web");
     protocol_exchange(&f, "REGISTER web 10.0.0.1 80 ID a\nREGISTER web 10.0.0.2 80 ID b\n");
     use_token("ci");
-    protocol_exchange(&f, "DRAIN web a\nDEREGISTER web b HOLD 1m\nHOST 10.0.0.7 DRAIN\n");
-    /* The fixture does not replicate silences, so SILENCE would record no author. */
-    const struct notify_silence silence = {
-        .service = "db", .until_us = f.time.wall_us + 60000000, .note = "", .author = "ci"};
-    assert_int_equal(notify_silence(f.notify, &silence, &f.time, NULL), 0);
+    protocol_exchange(&f, "DRAIN web a\nDEREGISTER web b HOLD 1m\nHOST 10.0.0.7 DRAIN\nSILENCE db 1m\n");
     expect_remains_of_ci("*4 *10 kind drain service web id a address 10.0.0.1 port :80 *6 kind hold service web id b "
                          "*4 kind host_drain host 10.0.0.7 *4 kind silence service db ");
     protocol_exchange(&f, "DRAIN web a OFF\nDEREGISTER web b RELEASE\nHOST 10.0.0.7 OFF\nSILENCE db 0\n");

@@ -142,14 +142,14 @@ static void replies_carry_request_number(void **state)
     assert_int_equal(a.error.code, ERR_BADARG);
 }
 
-static void health_message_carries_the_kind_of_a_failure(void **state)
+static void health_message_carries_the_finding(void **state)
 {
     struct proxy_request q = {
         .kind = PEER_STATE, .service = "web", .id = "a", .from = "b", .status = CHECK_CRITICAL, .value = 128};
     (void)handshake("b", LOCAL_TOKEN);
-    for (q.failure = FAILURE_ERROR; q.failure <= FAILURE_TIMEOUT; q.failure++) {
+    for (q.finding = FINDING_NONE; q.finding < N_FINDINGS; q.finding++) {
         assert_int_equal(send_request(1, &q).error.code, 0);
-        assert_int_equal(received.failure, q.failure);
+        assert_int_equal(received.finding, q.finding);
         assert_int_equal(received.status, CHECK_CRITICAL);
         assert_int_equal(received.value, 128);
     }
@@ -234,7 +234,7 @@ int main(void)
         ROW(unknown_version_is_refused),
         ROW(only_nodes_proxy_and_nodes_only_proxy),
         ROW(replies_carry_request_number),
-        ROW(health_message_carries_the_kind_of_a_failure),
+        ROW(health_message_carries_the_finding),
         ROW(errors_carry_request_number),
         cmocka_unit_test(partial_replies_need_more_data),
         cmocka_unit_test(malformed_replies_are_rejected),

@@ -48,17 +48,6 @@ static void minimal_instance_is_parsed(void **state)
     catalog_instance_fini(&i);
 }
 
-/* A server of version 1.0 sends neither "records" nor "srv_weight". */
-static void served_instance_of_an_older_server_has_all_records(void **state)
-{
-    struct catalog_instance i;
-    assert_int_equal(parse("*14\r\n" HEAD "+served\r\n#t\r\n+weight\r\n:7\r\n+tags\r\n*1\r\n+v2\r\n", &i, NULL), 0);
-    assert_int_equal(i.srv_weight, 7);
-    assert_int_equal(i.records[LISTED_SERVICE], CATALOG_PUBLISHED | CATALOG_ALL_RECORDS);
-    assert_int_equal(i.records[LISTED_FIRST_TAG], CATALOG_PUBLISHED | CATALOG_ALL_RECORDS);
-    catalog_instance_fini(&i);
-}
-
 static void all_attributes_are_parsed(void **state)
 {
     struct catalog_instance i;
@@ -161,7 +150,6 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(minimal_instance_is_parsed),
-        cmocka_unit_test(served_instance_of_an_older_server_has_all_records),
         cmocka_unit_test(all_attributes_are_parsed),
         cmocka_unit_test(service_level_check_is_omitted),
         cmocka_unit_test(injection_attempts_are_rejected),

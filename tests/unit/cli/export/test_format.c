@@ -229,6 +229,7 @@ static void zone_has_all_served_names(void **state)
     assert_true(b.run.has_serial);
     assert_memory_equal(buf_cstr(&b.out) + b.run.serial_offset, "           ; serial", 19);
     add(&b, STATE_PASSING, &tagged);
+    b.instances[0].records[LISTED_FIRST_TAG + 1] = CATALOG_ALL_RECORDS; /* The server does not publish that name. */
     add(&b, STATE_PASSING, &same_address);
     add(&b, STATE_WARNING, &v6);
     service(&b, "web");

@@ -129,6 +129,10 @@ static void on_store(void *arg, const char *key, const void *value, size_t len)
     (void)step(node);
 }
 
+static void ignore_event(void *arg, const struct event *ev)
+{
+}
+
 static unsigned on_minute(void *arg, uint64_t wall_us)
 {
     const struct notify_fixture *f = ((struct notify_node *)arg)->fixture;
@@ -154,7 +158,8 @@ static void make_node(struct notify_fixture *f, struct notify_node *node)
 {
     struct loop_time t = notify_now(f);
     *node = (struct notify_node){.fixture = f};
-    const struct notify_callbacks callbacks = {.arg = node, .send = on_send, .save = on_store, .minute = on_minute};
+    const struct notify_callbacks callbacks = {
+        .arg = node, .send = on_send, .save = on_store, .submit = ignore_event, .minute = on_minute};
     must(alert_tracker_new(100, 7, f->dns.registry, &node->events) == 0);
     snprintf(node->name, sizeof(node->name), "n%d", (int)(node - f->nodes));
     must(notify_new(&callbacks, node->events, node->name, &node->notify) == 0);

@@ -23,7 +23,6 @@
 
 static struct notify_fixture f;
 static struct notify *notify;
-static struct node_list nodes;
 static struct access_tokens *tokens;
 static struct access_client ops, shop;
 static struct event pending; /* what the latest request wants submitted */
@@ -61,8 +60,7 @@ static int setup(void **state)
     notify_free(f.nodes[0].notify);
     assert_int_equal(notify_new(&callbacks, f.nodes[0].events, "n0", &notify), 0);
     f.nodes[0].notify = notify;
-    nodes = (struct node_list){.feature_level = FEATURE_LEVEL_OWN};
-    notify_join_cluster(notify, &nodes);
+    notify_join_cluster(notify);
     const struct access_sources sources = {.path = "tokens", .text = TOKENS, .len = strlen(TOKENS)};
     assert_int_equal(access_tokens_new(&sources, &tokens, NULL), 0);
     access_login(&ops, tokens, "0123456789abcdef-ops");
@@ -211,22 +209,14 @@ static void invalid_silence_changes_nothing(void **state)
     assert_int_equal(silence(&ops, "db", "366d", note + 1), 0);
 }
 
-static void silence_is_saved_for_release_1_0_until_all_nodes_are_upgraded(void **state)
+static void request_replaces_a_silence_of_release_1_0(void **state)
 {
-    nodes.feature_level = FEATURE_LEVEL_1_0;
-    assert_int_equal(silence(&shop, "web", "1m", "old"), 0);
-    assert_int_equal(pending.type, EVENT_TIME);
-    assert_string_equal(notify_log(&f), "all/silence/web=" IN_A_MINUTE ":shop old\n");
+    receive_from_1_0(IN_A_MINUTE ":shop old");
     expect_silences(&ops, "web,60000,old,,true");
-    nodes.feature_level = FEATURE_LEVEL_1_1;
     assert_int_equal(silence(&shop, "web", "1m", "new"), 0);
     expect_commit("all/silence/web=\nset web=shop " IN_A_MINUTE ":shop new\n");
     assert_int_equal(silence(&ops, "web", "1m", "newer"), 0);
     expect_commit("set web=ops " IN_A_MINUTE ":shop newer\n");
-    struct loop_time t = notify_now(&f);
-    const struct notify_silence over = {.service = "db", .until_us = t.wall_us, .note = ""};
-    assert_int_equal(notify_silence(notify, &over, &t, NULL), 0);
-    assert_string_equal(notify_log(&f), "all/silence/db=\n");
 }
 
 static void setting_takes_precedence_over_a_silence_of_release_1_0(void **state)
@@ -281,11 +271,9 @@ static void silence_can_be_ended_beyond_the_write_rate(void **state)
     lose("web", "a", "10.0.0.1");
     for (int i = 0; i < 5; i++) /* The registry counts these when it writes them. */
         assert_int_equal(silence(&shop, "web", "1m", NULL), 0);
-    nodes.feature_level = FEATURE_LEVEL_1_0;
-    assert_int_equal(silence(&shop, "web", "1m", NULL), 0);
-    assert_int_equal(silence(&shop, "web", "1m", NULL), 0);
+    assert_int_equal(silence(&shop, "web2", "0", NULL), 0);
+    assert_int_equal(silence(&shop, "web2", "0", NULL), 0);
     assert_int_equal(silence(&shop, "web2", "1m", NULL), ERR_QUOTA);
-    nodes.feature_level = FEATURE_LEVEL_1_1;
     assert_int_equal(dismiss("web", NULL), 0);
     assert_int_equal(silence(&shop, "web", "0", NULL), 0);
     expect_silences(&ops, "");
@@ -338,13 +326,6 @@ static void repeated_dismissal_spares_later_alerts(void **state)
     expect_alerts("web,null web,a");
 }
 
-static void dismissal_needs_all_nodes_to_know_it(void **state)
-{
-    lose("web", "a", "10.0.0.1");
-    nodes.feature_level = FEATURE_LEVEL_1_0;
-    assert_int_equal(dismiss("web", NULL), ERR_BLOCKED);
-}
-
 /* ── the list of alerts ── */
 
 static void list_has_the_readable_alerts_with_the_critical_ones_first(void **state)
@@ -370,7 +351,7 @@ int main(void)
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
         TEST(silence_applies_before_its_setting_is_committed),
         TEST(invalid_silence_changes_nothing),
-        TEST(silence_is_saved_for_release_1_0_until_all_nodes_are_upgraded),
+        TEST(request_replaces_a_silence_of_release_1_0),
         TEST(setting_takes_precedence_over_a_silence_of_release_1_0),
         TEST(invalid_setting_leaves_a_silence_alone),
         TEST(only_the_leader_deletes_expired_silences),
@@ -378,7 +359,6 @@ int main(void)
         TEST(dismissal_selects_lost_instances_by_id_or_address),
         TEST(dismissal_of_the_last_loss_ends_the_outage_at_once),
         TEST(repeated_dismissal_spares_later_alerts),
-        TEST(dismissal_needs_all_nodes_to_know_it),
         TEST(list_has_the_readable_alerts_with_the_critical_ones_first),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

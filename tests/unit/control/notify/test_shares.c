@@ -213,11 +213,26 @@ static unsigned fill_silences(const char *token, const char *suffix)
     }
 }
 
+/* Applies the settings that fill_silences would have stored. */
+static void load_silences(const char *token, unsigned count)
+{
+    struct loop_time t = notify_now(&f);
+    char name[32], value[96];
+    snprintf(value, sizeof(value), "%s %llu:%s a b", token, t.wall_us + MINUTE * 1000ULL, token);
+    const struct registry_setting setting = {
+        .kind = SETTING_SILENCE, .key = name, .value = value, .len = strlen(value)};
+    for (unsigned i = 0; i < count; i++) {
+        snprintf(name, sizeof(name), "%s%u", token, i);
+        notify_apply_setting(f.nodes[0].notify, &setting, &t);
+    }
+}
+
 static void token_gets_a_share_of_the_silences(void **state)
 {
     start(OPS);
     assert_int_equal(fill_silences("greedy", ""), 500);
     notify_restart(&f, 0);
+    load_silences("greedy", 500);
     struct notify_silence first;
     assert_true(notify_silence_at(f.nodes[0].notify, 0, &first));
     assert_string_equal(first.note, "a b");

@@ -369,13 +369,12 @@ static void alert_that_another_node_sends_is_taken_over_when_it_no_longer_does(v
 
 static void cluster_node_shares_its_notifiers_with_the_others(void **state)
 {
-    static const struct node_list nodes = {.feature_level = FEATURE_LEVEL_OWN};
     char name[CONFIG_NOTIFY_NAME_MAX + 1] = "", config[128], id[NOTIFY_NOTIFIER_ID_MAX + 1];
     memset(name, 'n', CONFIG_NOTIFY_NAME_MAX);
     snprintf(config, sizeof(config), "[notify %s]\ntype = syslog\n", name);
     notify_fixture_init(&f, 1, "");
     struct notify *notify = f.nodes[0].notify;
-    notify_join_cluster(notify, &nodes);
+    notify_join_cluster(notify);
     notify_reload(&f, config);
     snprintf(id, sizeof(id), "%s@%08x", name, (unsigned)notify_config_hash(notify_config(f.config)));
     assert_int_not_equal(notify_bit_of(notify, id), 0);

@@ -1007,13 +1007,12 @@ static void first_live_node_that_reads_consul_writes(void **state)
 {
     static const struct {
         const char *peer;
-        bool is_peer_live, is_leader, is_joining, is_old, is_upgrading, writes;
+        bool is_peer_live, is_leader, is_joining, is_upgrading, writes;
     } rows[] = {
         {"z", .is_peer_live = true, .writes = true},
         {"a", .is_peer_live = true, .is_leader = true},
         {"a", .writes = true},
         {"z", .is_joining = true},
-        {"z", .is_old = true},
         {"z", .is_upgrading = true},
     };
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -1022,13 +1021,12 @@ static void first_live_node_that_reads_consul_writes(void **state)
         f.peer.reads_consul = true;
         f.peer.is_live = rows[i].is_peer_live;
         f.role = (struct cluster_role){.is_leader = rows[i].is_leader, .is_joining = rows[i].is_joining};
-        f.nodes.feature_level = rows[i].is_old ? FEATURE_LEVEL_1_0 : FEATURE_LEVEL_OWN;
         f.lifecycle.upgrade = rows[i].is_upgrading ? UPGRADE_HANDED_OVER : UPGRADE_NONE;
         start(consul.import);
         register_ours("x", "10.0.0.2", NULL);
         list(LIST(WEB(1, "") "," WEB(2, ",'Tags':['a']"), ""));
         assert_int_equal(imported(1) != NULL, rows[i].writes);
-        assert_string_equal(borrowed_tags(), rows[i].is_old ? "" : "a");
+        assert_string_equal(borrowed_tags(), "a");
     }
 }
 

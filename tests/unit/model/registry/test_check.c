@@ -213,7 +213,7 @@ static void assert_command(const struct check_report *report, const char *expect
     assert_string_equal(text, expected);
 }
 
-static void test_report_has_only_the_options_that_the_server_knows(void **state)
+static void test_report_has_only_the_options_that_are_set(void **state)
 {
     struct check_report report = {.status = CHECK_CRITICAL,
                                   .failure = FAILURE_TIMEOUT,
@@ -223,8 +223,6 @@ static void test_report_has_only_the_options_that_the_server_knows(void **state)
                                   .note = "slow",
                                   .check = "1"};
     assert_command(&report, "REPORT web a critical slow CHECK 1 FAILURE timeout FAILING 12 PUBLIC 2");
-    check_report_downgrade(&report);
-    assert_command(&report, "REPORT web a critical slow CHECK 1");
     assert_command(&(struct check_report){.status = CHECK_PASSING}, "REPORT web a passing");
     assert_int_equal(failure_kind_parse("TIMEOUT"), FAILURE_TIMEOUT);
     assert_int_equal(failure_kind_parse("error"), FAILURE_ERROR);
@@ -245,7 +243,7 @@ int main(void)
         cmocka_unit_test(test_silent_consul_ttl_is_critical_since_registration),
         cmocka_unit_test(test_inconclusive_result_keeps_only_an_uncontested_tag),
         cmocka_unit_test(test_only_the_first_lost_handshakes_are_discounted),
-        cmocka_unit_test(test_report_has_only_the_options_that_the_server_knows),
+        cmocka_unit_test(test_report_has_only_the_options_that_are_set),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

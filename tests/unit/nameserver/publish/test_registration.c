@@ -91,16 +91,6 @@ static void invalid_registration_is_refused(void **state)
     assert_non_null(strstr(COMPLETE(.address = "not an address"), "invalid address"));
 }
 
-static void holder_needs_every_node_to_know_it(void **state)
-{
-    join_cluster();
-    assert_string_equal(COMPLETE(.address = "10.0.0.9", .lease_ms = 5000, .holder = "1"), "none");
-    nodes.feature_level = FEATURE_HOLDER - 1;
-    assert_string_equal(COMPLETE(.address = "10.0.0.9", .lease_ms = 5000, .holder = "1"),
-                        "HOLDER needs version 1.1 on every node");
-    assert_string_equal(COMPLETE(.address = "10.0.0.9", .lease_ms = 5000), "none");
-}
-
 static void first_instance_of_a_service_gets_the_region_of_the_server(void **state)
 {
     static const struct config_region regions[] = {{.name = "eu"}, {.name = "us"}};
@@ -122,7 +112,6 @@ int main(void)
         TEST(node_is_inferred_unless_it_is_given),
         TEST(bound_instance_follows_the_address_of_the_given_node),
         TEST(invalid_registration_is_refused),
-        TEST(holder_needs_every_node_to_know_it),
         TEST(first_instance_of_a_service_gets_the_region_of_the_server),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

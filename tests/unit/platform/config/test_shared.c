@@ -214,7 +214,7 @@ static void digests_name_the_settings_that_differ(void **state)
     expect_differences("[service web]\n", "[service web]\nmin_instances = 2\n", "[service web];");
 }
 
-/* An upgrade must not make every named section look different from that of the nodes of 1.0.0. */
+/* An upgrade must not make every named section look different from that of the older nodes. */
 static void digest_of_a_section_is_that_of_the_first_release(void **state)
 {
     struct buf digest = {0};
