@@ -179,8 +179,19 @@ static void count_client(struct silent_clients *s, const struct instance *i, boo
     s->hearing.hears_any |= is_heard;
 }
 
+/* An etcd member without a quorum can replace the local snapshot during the outage. That is no sign of life. */
+static void follow_initial_load(struct silent_clients *s, const struct instance *i)
+{
+    if (!s->is_listening || s->has_etcd)
+        return;
+    struct client_record *c = find_client(s, key_of(s, i));
+    if (c != NULL && c->revision == PRELOADED_REVISION)
+        c->revision = i->revision;
+}
+
 void silent_clients_update(struct silent_clients *s, struct instance *i)
 {
+    follow_initial_load(s, i);
     bool was_heard = instance_take_heard(i);
     struct client_record *c = find_current(s, i);
     if (c != NULL && was_heard) { /* Before the record existed, the flag may have been set at any time. */

@@ -131,7 +131,7 @@ int cluster_store_preload(struct cluster_store *s, const struct store_record *sa
     s->snapshot_revision = snapshot_revision;
     struct store_record update = *saved;
     update.owner = &s->keys.self->node->owner;
-    return updates_add(s, path, &update, 0, 1); /* The lowest public revision that is not 0. */
+    return updates_add(s, path, &update, 0, PRELOADED_REVISION);
 }
 
 /* The initial load ends the assumed session of every key owner whose key it does not find. */

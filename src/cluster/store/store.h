@@ -7,6 +7,8 @@
 #include "cluster/context.h"
 #include "cluster/membership/membership.h"
 
+#define PRELOADED_REVISION 1 /* Of each instance from a local snapshot: the lowest public revision that is not 0. */
+
 struct cluster_store;
 
 /* Offers a record from etcd that has the instance served, and is no newer than the local snapshot. `was_critical` is
