@@ -16,8 +16,8 @@ CHECK = ["sh", "-ec", '. "$0"; check_upgrade "$@"', source_path("contrib/upgrade
 
 
 @pytest.fixture
-def installed(old_releases):
-    return Path(old_releases, "1.2.0")
+def installed(previous_release):
+    return Path(previous_release)
 
 
 @pytest.fixture
