@@ -92,7 +92,7 @@ static void trace_request(struct lone_node *n, const struct peer_address *to, co
               q->finding != 0 ? finding_rules[q->finding].name : "");
         break;
     case PEER_FAILED:
-        trace(&n->trace, TOPIC_SEND, "%s: %s is %s", to->node, q->id, q->value != 0 ? "silent" : "failing");
+        trace(&n->trace, TOPIC_SEND, "%s: %s is %s", to->node, q->id, q->value != 0 ? "offline" : "failing");
         break;
     case PEER_HEARD:
         trace(&n->trace, TOPIC_SEND, "%s: heard %s/%s", to->node, q->service, q->id);

@@ -62,7 +62,7 @@ static const struct known_error known_errors[] = {
     {731, "primary.db", STRANGER_SERVED, 97, 157},
     {731, "primary.db", MISSING_PAGE, 125, 157},
 
-    /* The host dies while its client is silent after a block. An address that has replied during a silence never
+    /* The host dies while its client is silent after a block. An address that has replied in that time never
      * becomes vacant. */
     {963, "cron", STRANGER_SERVED, 67, 113},
     {963, "cron", MISSING_PAGE, 75, 113},

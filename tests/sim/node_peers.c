@@ -59,16 +59,16 @@ static void complete_call(struct simulated_call *call, int code, const char *tex
 }
 
 /* The kernel accepts connections for a stopped process. Behind a partition, the first request times out on the
- * established connection, and only the following ones find that the host is silent. */
+ * established connection, and only the following ones find that the host is unreachable. */
 static int timeout_code(const struct simulated_call *call)
 {
     struct nodes *all = call->from->all;
     if (call->to == NULL)
         return ERR_UNAVAILABLE;
     bool *is_connected = &all->is_connected[call->from->index][call->to->index];
-    bool is_silent = !*is_connected && call->was_blocked;
+    bool is_unreachable = !*is_connected && call->was_blocked;
     *is_connected = false;
-    return is_silent && call->message.kind == PEER_PING ? ERR_IO : ERR_UNAVAILABLE;
+    return is_unreachable && call->message.kind == PEER_PING ? ERR_IO : ERR_UNAVAILABLE;
 }
 
 static void on_deadline(struct vtimer *t)

@@ -523,7 +523,7 @@ static void block_all_links(struct fixture *f)
             f->t.nodes.is_blocked[a][b] = a != b;
 }
 
-/* The first nodes that meet again agree that the others were silent, but only because both were isolated. */
+/* The first nodes that meet again agree that the others were offline, but only because both were isolated. */
 static void links_return_one_by_one(struct fixture *f)
 {
     begin(f, BOUND, spread);

@@ -801,8 +801,8 @@ static void run_kv_callback(void)
 static void run_peer(void)
 {
     struct peer_behaviour *b = lone_node_set_peer(&node, words[1]);
-    b->is_slow = is_word(2, "hangs") || is_word(2, "silent");
-    if (is_word(2, "silent"))
+    b->is_slow = is_word(2, "hangs") || is_word(2, "offline");
+    if (is_word(2, "offline"))
         b->code = ERR_IO;
     else if (is_word(2, "hangs") || is_word(2, "refuses"))
         b->code = ERR_UNAVAILABLE;
@@ -852,7 +852,7 @@ static void run_from(void)
         q.serial = number_option("serial", node.last_probe_request.serial);
     } else if (q.kind == PEER_FAILED) {
         q.id = words[3];
-        q.value = is_word(4, "silent");
+        q.value = is_word(4, "offline");
     } else if (q.kind == PEER_RELAYED) {
         q.id = empty_relay_response();
         q.serial = number_option("serial", node.relay_serial);
@@ -1007,11 +1007,11 @@ static const struct script_command {
     {"kv-load", run_kv_load, false},            /* kv-load [stop=KEY] */
     {"kv-callback", run_kv_callback, false},    /* kv-callback fails | works */
 
-    {"peer", run_peer, false},    /* peer NODE|* replies | refuses | hangs | silent | ERROR */
+    {"peer", run_peer, false},    /* peer NODE|* replies | refuses | hangs | offline | ERROR */
     {"result", run_result, true}, /* result PATTERN STATUS [OUTPUT]: ends the running probes */
     /* from NODE probe|takeover PATH CHECK [index= address=] | verdict STATUS |
      *           state PATH STATUS REVISION [FINDING] |
-     *           failed NODE [silent] | ping [clock=SECONDS-AHEAD | value=] | relayed | heard PATH;
+     *           failed NODE [offline] | ping [clock=SECONDS-AHEAD | value=] | relayed | heard PATH;
      * all with [serial= times=] */
     {"from", run_from, true},
 

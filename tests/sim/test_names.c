@@ -172,7 +172,7 @@ static void reuse_the_address_of_db(struct trial *t, unsigned other_hosts, uint3
 {
     start_over(t);
     add(t, HOST(1), primary);
-    add(t, HOST(1), (struct backend_options){.service = "cache"}); /* Its silence is written at the same time. */
+    add(t, HOST(1), (struct backend_options){.service = "cache"}); /* It is marked as silent at the same time. */
     add(t, other_hosts, web);
     settle(t);
     begin(t, HOST_DIES, HOST(1));
@@ -189,8 +189,7 @@ static void a_stranger_does_not_inherit_a_name(struct trial *t)
 {
     reuse_the_address_of_db(t, HOSTS(2, 4), 15 * SECOND);
     reuse_the_address_of_db(t, HOSTS(2, 4), 13 * SECOND);
-    reuse_the_address_of_db(t, NO_HOST,
-                            15 * SECOND); /* The silence of a single client says nothing about the server. */
+    reuse_the_address_of_db(t, NO_HOST, 15 * SECOND); /* A single silent client says nothing about the server. */
 }
 
 static void a_short_cut_is_no_reuse(struct trial *t)

@@ -162,7 +162,7 @@ static void write_rare_fields(struct writer *w, const struct render_context *con
         writer_text(w, "overdue", checks_reason(i->checks, reason));
     if (i->is_silent && i->owner == NULL)
         writer_number(w, "silent_ms", elapsed_ms(context, i->checks->renewed_ms));
-    else if (instance_is_overdue(i) && i->owner == NULL) /* The store cannot record the silence. */
+    else if (instance_is_overdue(i) && i->owner == NULL) /* The store cannot mark it as silent. */
         writer_number(w, "silent_ms", i->checks->renew_timeout_ms);
     if (instance_has_lost_address(i, i->spec))
         writer_text(w, "address_lost", LOST_ADDRESS_REASON);

@@ -1,6 +1,6 @@
 /* A periodic scan of the registry gives each instance the verdict that this node has the best evidence for. That is the
  * owner's, which reports the verdicts that it cannot write, or else the grade of this node's own evidence: its probes
- * (stand_in.h) and the silence of the client (silent_clients.h). The names then choose as always.
+ * (stand_in.h) and the renewals that it hears of (silent_clients.h). The names then choose as always.
  *
  * A report is void once the replica has a newer write of its instance. Reports are repeated every REFRESH_MS, which
  * also repairs allocation failures. No scan runs while etcd and all nodes are healthy. */
@@ -111,16 +111,16 @@ static struct verdict verdict_with(const struct instance *i, struct verdict v)
 
 /* Returns whether the host of a host-bound instance ignores pings, which take the place of its probes. Without a peer
  * that agrees, that starts to count only during an outage, and as late as the timeouts of an isolated node do. */
-static bool has_silent_host(const struct overlay *o, const struct instance *i)
+static bool has_offline_host(const struct overlay *o, const struct instance *i)
 {
     const struct node *owner = owner_of(o, i);
-    bool is_long_silent = owner->owner.unreachable_ms >= GRADE_PATIENCE_MS;
+    bool is_long_offline = owner->owner.unreachable_ms >= GRADE_PATIENCE_MS;
     if (i->state == STATE_CRITICAL) /* The pings end when the node is down, shortly before that is stored. */
-        is_long_silent = is_long_silent || owner->owner.is_down;
+        is_long_offline = is_long_offline || owner->owner.is_down;
     else
-        is_long_silent = is_long_silent && o->ctx->now_ms < o->settled_ms;
-    bool is_silent = owner->heartbeat.is_silent || is_long_silent;
-    return is_silent && cluster_store_is_bound(o->deps.store, i->service->name, i->spec->id);
+        is_long_offline = is_long_offline && o->ctx->now_ms < o->settled_ms;
+    bool is_offline = owner->heartbeat.is_offline || is_long_offline;
+    return is_offline && cluster_store_is_bound(o->deps.store, i->service->name, i->spec->id);
 }
 
 /* Returns whether the instance seems to have died together with its owner, which cannot say so. */
@@ -138,7 +138,7 @@ static struct verdict local_verdict(const struct overlay *o, const struct instan
         return plain_verdict(STATE_CRITICAL);
     struct evidence ev = instance_evidence(i, o->deps.time->now_ms);
     silent_clients_add_evidence(&o->clients, i, &ev);
-    if (has_silent_host(o, i))
+    if (has_offline_host(o, i))
         ev.probed = (struct observation){SIGN_NO_REPLY, (uint32_t)owner_of(o, i)->owner.unreachable_ms};
     ev.is_suspected |= is_suspected_with_owner(o, i);
     if (o->is_isolated)
@@ -294,11 +294,11 @@ static void announce(struct overlay *o, struct instance *i)
 
 /* ── applying verdicts ── */
 
-/* Returns the best verdict: that on a lost address or a silent host, the report of an owner that still repeats it, the
- * grade of this node's own evidence, or an older report. */
+/* Returns the best verdict: that on a lost address or an offline host, the report of an owner that still repeats it,
+ * the grade of this node's own evidence, or an older report. */
 static struct verdict best_verdict(const struct overlay *o, const struct instance *i)
 {
-    if (instance_has_lost_address(i, i->spec) || has_silent_host(o, i))
+    if (instance_has_lost_address(i, i->spec) || has_offline_host(o, i))
         return local_verdict(o, i);
     const struct report *r = find_report(o, i);
     bool is_recent = r != NULL && !r->is_from_snapshot && o->ctx->now_ms < r->received_ms + CURRENT_MS;

@@ -112,14 +112,14 @@ static struct client_record *add_client(struct silent_clients *s, const struct i
     return c;
 }
 
-static uint64_t silence_ms(const struct silent_clients *s, const struct client_record *c)
+static uint64_t silent_ms(const struct silent_clients *s, const struct client_record *c)
 {
     return s->until_ms - c->since_ms;
 }
 
 static bool is_quiet(const struct silent_clients *s, const struct client_record *c, const struct instance *i)
 {
-    return silence_ms(s, c) >= (uint64_t)renew_timeout_ms(i->spec) * PROBE_PERCENT / 100;
+    return silent_ms(s, c) >= (uint64_t)renew_timeout_ms(i->spec) * PROBE_PERCENT / 100;
 }
 
 static const struct node *owner_of(const struct silent_clients *s, const struct instance *i)
@@ -140,7 +140,7 @@ static bool is_silent(const struct silent_clients *s, const struct client_record
         limit_ms += limit_ms / 2;
     bool seems_dead = (c->open_ms != 0 || c->was_found_silent) && c->port != SIGN_SUCCESS;
     bool may_renew_elsewhere = s->is_deaf && !seems_dead && node_has_session(owner_of(s, i));
-    return silence_ms(s, c) >= limit_ms && !may_renew_elsewhere;
+    return silent_ms(s, c) >= limit_ms && !may_renew_elsewhere;
 }
 
 /* While etcd is only full, a live owner judges its clients, and may not know yet that it should notify its peers. A
@@ -282,7 +282,7 @@ void silent_clients_add_evidence(const struct silent_clients *s, const struct in
         ev->is_silent = false;
     if (!ev->is_silent)
         return;
-    ev->silent_ms = (uint32_t)MIN(silence_ms(s, c), UINT32_MAX);
+    ev->silent_ms = (uint32_t)MIN(silent_ms(s, c), UINT32_MAX);
     if (s->blind_ms != 0)
         ev->sighted_ms = (uint32_t)MIN(ev->sighted_ms, s->until_ms - s->blind_ms);
     if (i->is_silent && instance_n_checks(i) > 0) /* This node runs the probe that the owner has stored. */

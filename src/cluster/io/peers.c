@@ -62,11 +62,11 @@ struct peer {
     ev_io io;
     struct tls_conn *tls; /* NULL without encryption. */
     enum peer_state state;
-    bool is_verified;      /* The peer has completed the handshake. */
-    bool is_host_silent;   /* The latest connection attempt was neither accepted nor refused. */
-    bool is_turned_away;   /* It was accepted, but TLS failed or the server declined to serve it. */
-    bool is_down_logged;   /* The peer has been logged as unreachable. */
-    uint64_t reconnect_ms; /* Earliest time to reconnect while in PEER_CLOSED. */
+    bool is_verified;         /* The peer has completed the handshake. */
+    bool is_host_unreachable; /* The latest connection attempt was neither accepted nor refused. */
+    bool is_turned_away;      /* It was accepted, but TLS failed or the server declined to serve it. */
+    bool is_down_logged;      /* The peer has been logged as unreachable. */
+    uint64_t reconnect_ms;    /* Earliest time to reconnect while in PEER_CLOSED. */
     uint64_t received_ms;
     struct list pending; /* Requests awaiting a reply, oldest first. */
     struct buf in, out;
@@ -164,7 +164,7 @@ static bool has_own_name(const struct peer *peer)
  * errors of peer_done_fn. */
 static void fail_request(struct peer_pool *p, struct peer_call *q, const struct peer *peer)
 {
-    if (q->is_ping && peer->is_host_silent)
+    if (q->is_ping && peer->is_host_unreachable)
         complete(p, q, ERR_IO, 0, NULL);
     else if (peer->is_turned_away && has_own_name(peer))
         complete(p, q, ERR_NOAUTH, 0, NULL);
@@ -222,7 +222,7 @@ static void disconnect(struct peer *peer)
 }
 
 /* Returns true if the error means that the host has neither accepted nor refused the connection. */
-static bool is_silence(int connect_error)
+static bool is_unreachable(int connect_error)
 {
     return connect_error == ETIMEDOUT || connect_error == EHOSTUNREACH || connect_error == ENETUNREACH;
 }
@@ -375,7 +375,7 @@ static int read_replies(struct peer *peer, struct err *reason)
 }
 
 /* Handles the outcome of the non-blocking connect: marks the connection as open, or closes it and fails its requests.
- * Also records whether the host was silent, that is, neither accepted nor refused it. */
+ * Also records whether the host was unreachable, that is, neither accepted nor refused it. */
 static void finish_connecting(struct peer *peer)
 {
     int error = 0;
@@ -383,7 +383,7 @@ static void finish_connecting(struct peer *peer)
 
     if (getsockopt(peer->io.fd, SOL_SOCKET, SO_ERROR, &error, &len) != 0)
         error = errno;
-    peer->is_host_silent = is_silence(error);
+    peer->is_host_unreachable = is_unreachable(error);
     if (error != 0)
         fail_peer(peer, dial_strerror(error));
     else
@@ -411,7 +411,7 @@ static void on_ready(struct ev_loop *loop, ev_io *io, int events)
 /* ── requests ── */
 
 /* Starts to connect the socket, and prepares TLS if it is enabled. Returns 0 or ERR_IO. If the host is unreachable,
- * also sets peer->is_host_silent. */
+ * also sets peer->is_host_unreachable. */
 static int start_connecting(struct peer *peer, int fd, const struct config_listen *at, struct err *e)
 {
     struct tls *tls = peer->peers->options.tls(peer->peers->options.arg);
@@ -421,7 +421,7 @@ static int start_connecting(struct peer *peer, int fd, const struct config_liste
     listen_address(at, &address);
     int rc = connect(fd, (const struct sockaddr *)&address.addr, address.len);
     if (rc != 0 && errno != EINPROGRESS) {
-        peer->is_host_silent = is_silence(errno);
+        peer->is_host_unreachable = is_unreachable(errno);
         return err_set(e, ERR_IO, "%s", dial_strerror(errno));
     }
     if (tls == NULL)
@@ -520,7 +520,7 @@ static bool ensure_connection(struct peer *peer, const struct peer_address *to, 
         return false;
     if (peer->state != PEER_CLOSED)
         return true;
-    peer->is_host_silent = false;
+    peer->is_host_unreachable = false;
     peer->is_turned_away = false;
     if (connect_peer(peer, &e) == 0)
         return true;
@@ -578,7 +578,7 @@ static void expire_requests(struct peer *peer)
         if (q->deadline_ms > now_ms(peer->peers))
             return;
         if (peer->received_ms < q->sent_ms) {
-            peer->is_host_silent = peer->state == PEER_CONNECTING;
+            peer->is_host_unreachable = peer->state == PEER_CONNECTING;
             if (peer->state == PEER_CONNECTING)
                 fail_peer(peer, "timeout while connecting to the peer");
             else

@@ -14,7 +14,7 @@
 #define REPORT_MS   2500 /* Lifetime of a report. It is repeated after every failed ping. */
 /* Connection attempts must go unanswered for this long. The first starts a second after the host's last sign of life,
  * so a pause of three seconds does not qualify. */
-#define SILENT_MS 3500
+#define OFFLINE_MS 3500
 
 /* Returns true for another node that takes part in the ring of heartbeats. Its token must be known. Without a session,
  * it matters only until its instances are adopted or it is down. */
@@ -61,11 +61,11 @@ static uint64_t watched_distance(const struct membership *m)
     return watched;
 }
 
-/* Tells all responsive nodes that `failed` has not replied to a ping, and whether its host is silent too. */
+/* Tells all responsive nodes that `failed` has not replied to a ping, and whether its host is offline too. */
 static void report_failure(struct membership *m, const struct node *failed)
 {
     const struct proxy_request q = {
-        .kind = PEER_FAILED, .service = "", .id = failed->name, .value = failed->heartbeat.is_silent_to_self};
+        .kind = PEER_FAILED, .service = "", .id = failed->name, .value = failed->heartbeat.is_offline_to_self};
     LIST_FOR_EACH (const struct node, n, &m->nodes, link)
         if (is_responsive_in_ring(n))
             message_send(m, n, q);
@@ -76,15 +76,15 @@ void heartbeat_receive(struct membership *m, const struct proxy_request *q)
     struct node *n = node_find(m, q->id);
     if (n == NULL)
         return;
-    bool is_silent = q->value != 0;
+    bool is_offline = q->value != 0;
     n->heartbeat.reported_until_ms = m->ctx->now_ms + REPORT_MS;
-    if (is_silent)
-        n->heartbeat.reported_silent_until_ms = m->ctx->now_ms + REPORT_MS;
+    if (is_offline)
+        n->heartbeat.reported_offline_until_ms = m->ctx->now_ms + REPORT_MS;
     context_wake(m->ctx);
 }
 
 /* Records the outcome of a ping of the node `arg`: whether it failed, whether peers must be told, and whether the host
- * has left connection attempts unanswered for SILENT_MS. */
+ * has left connection attempts unanswered for OFFLINE_MS. */
 static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct node *n = arg;
@@ -104,9 +104,9 @@ static void on_reply(void *arg, int code, uint32_t lease_ms, const char *text)
         beat->unreachable_since_ms = 0;
     else if (beat->unreachable_since_ms == 0)
         beat->unreachable_since_ms = beat->sent_ms;
-    /* Every host is silent to an isolated node, so that time says nothing about this one. */
-    uint64_t silent_since_ms = MAX(beat->unreachable_since_ms, n->membership->contact.isolated_ms);
-    beat->is_silent_to_self = is_host_unreachable && ctx->now_ms - silent_since_ms >= SILENT_MS;
+    /* Every host is offline to an isolated node, so that time says nothing about this one. */
+    uint64_t offline_since_ms = MAX(beat->unreachable_since_ms, n->membership->contact.isolated_ms);
+    beat->is_offline_to_self = is_host_unreachable && ctx->now_ms - offline_since_ms >= OFFLINE_MS;
     if (beat->has_failed)
         context_wake(ctx);
 }
@@ -126,33 +126,33 @@ static void ping_if_due(struct membership *m, struct node *n)
 }
 
 /* Returns true if the node's host seems to be off: it has left the connection attempts of both this node and a peer
- * unanswered. Silence lasts while the node is unresponsive, so that the instances of a rebooting host do not return too
- * early. */
-static bool is_host_silent(const struct node *n, bool is_unresponsive, uint64_t now_ms)
+ * unanswered. It stays offline while the node is unresponsive, so that the instances of a rebooting host do not return
+ * too early. */
+static bool is_host_offline(const struct node *n, bool is_unresponsive, uint64_t now_ms)
 {
     const struct heartbeat *beat = &n->heartbeat;
     if (n->owner.is_down) /* The pings have ended. The conclusion stands until the critical states are stored. */
-        return beat->is_silent;
+        return beat->is_offline;
     if (!is_unresponsive)
         return false;
-    bool is_silent_to_two = beat->is_silent_to_self && now_ms < beat->reported_silent_until_ms;
-    return beat->is_silent || is_silent_to_two;
+    bool is_offline_to_two = beat->is_offline_to_self && now_ms < beat->reported_offline_until_ms;
+    return beat->is_offline || is_offline_to_two;
 }
 
-/* Sets the node's is_unresponsive, is_silent and unreachable_ms from this node's pings and the reports of its peers,
- * and logs when it turns silent. Returns true if one of the two flags has changed. */
+/* Sets the node's is_unresponsive, is_offline and unreachable_ms from this node's pings and the reports of its peers,
+ * and logs when it goes offline. Returns true if one of the two flags has changed. */
 static bool conclude(struct membership *m, struct node *n)
 {
     struct heartbeat *beat = &n->heartbeat;
     uint64_t now_ms = m->ctx->now_ms;
     bool is_unresponsive = beat->has_failed && now_ms < beat->reported_until_ms;
-    bool is_silent = is_host_silent(n, is_unresponsive, now_ms);
-    bool has_changed = is_unresponsive != beat->is_unresponsive || is_silent != beat->is_silent;
-    if (is_silent && !beat->is_silent)
+    bool is_offline = is_host_offline(n, is_unresponsive, now_ms);
+    bool has_changed = is_unresponsive != beat->is_unresponsive || is_offline != beat->is_offline;
+    if (is_offline && !beat->is_offline)
         context_log(m->ctx, LOG_LEVEL_WARN, "node_silent", n->name,
                     "its host does not respond to this node and a peer");
     beat->is_unresponsive = is_unresponsive;
-    beat->is_silent = is_silent;
+    beat->is_offline = is_offline;
     n->owner.unreachable_ms = 0;
     if (beat->unreachable_since_ms != 0) /* The first ping timed out on the established connection. */
         n->owner.unreachable_ms = PING_MS + now_ms - beat->unreachable_since_ms;
@@ -173,7 +173,7 @@ static void monitor(struct membership *m, struct node *n, uint64_t watched)
         ping_if_due(m, n);
     } else {
         beat->has_failed = false;
-        beat->is_silent_to_self = false;
+        beat->is_offline_to_self = false;
         beat->unreachable_since_ms = 0;
     }
 }

@@ -24,16 +24,16 @@ struct membership;
 /* What this node knows from pinging another one. */
 struct heartbeat {
     uint64_t sent_ms;
-    uint64_t failing_since_ms;         /* If has_failed, when the first of the failed pings in a row ended. */
-    uint64_t heard_until_ms;           /* Until then, the latest reply shows that this node is not isolated. */
-    uint64_t unreachable_since_ms;     /* Since when the host has left connection attempts unanswered, or 0. */
-    uint64_t reported_until_ms;        /* Expiry of the latest PEER_FAILED. */
-    uint64_t reported_silent_until_ms; /* Expiry of the latest one that called the host silent. */
+    uint64_t failing_since_ms;          /* If has_failed, when the first of the failed pings in a row ended. */
+    uint64_t heard_until_ms;            /* Until then, the latest reply shows that this node is not isolated. */
+    uint64_t unreachable_since_ms;      /* Since when the host has left connection attempts unanswered, or 0. */
+    uint64_t reported_until_ms;         /* Expiry of the latest PEER_FAILED. */
+    uint64_t reported_offline_until_ms; /* Expiry of the latest one that called the host offline. */
     bool is_pending, needs_report;
-    bool has_failed;        /* The latest ping got no reply. */
-    bool is_silent_to_self; /* The host has ignored this node's connection attempts for longer than a pause lasts. */
-    bool is_unresponsive;   /* has_failed, and a peer agrees. */
-    bool is_silent;         /* is_silent_to_self, and a peer agrees. */
+    bool has_failed;         /* The latest ping got no reply. */
+    bool is_offline_to_self; /* The host has ignored this node's connection attempts for longer than a pause lasts. */
+    bool is_unresponsive;    /* has_failed, and a peer agrees. */
+    bool is_offline;         /* is_offline_to_self, and a peer agrees. */
 };
 
 /* What this node knows of another one's wall clock; see clock.c. */
@@ -201,7 +201,7 @@ void liveness_assume_feature_level(struct membership *m, uint32_t level);
 /* Restarts the grace period after which a node without a session counts as down. */
 void node_restart_grace(struct node *n);
 
-/* Sends the due pings and reports. Returns true if is_unresponsive or is_silent has changed for any node. */
+/* Sends the due pings and reports. Returns true if is_unresponsive or is_offline has changed for any node. */
 bool heartbeat_begin(struct membership *m);
 /* Handles PEER_FAILED, a peer's report that the node q->id does not reply to pings. Records the report for a limited
  * time, during which this node pings that node too. */

@@ -191,8 +191,8 @@ static bool shows_stalled_watch(const struct cluster_store *s, const struct fres
 {
     if (read->stage != READ_ANSWERED || read->revision <= s->replica.received)
         return false;
-    uint64_t silent_since_ms = MAX(read->response_ms, s->replica.activity_ms);
-    return silent_since_ms + s->ctx->options.max_staleness_ms < s->ctx->now_ms;
+    uint64_t idle_since_ms = MAX(read->response_ms, s->replica.activity_ms);
+    return idle_since_ms + s->ctx->options.max_staleness_ms < s->ctx->now_ms;
 }
 
 void freshness_begin(struct cluster_store *s)

@@ -289,7 +289,7 @@ static struct port_watch *watch_get(struct suspicions *s, const struct instance 
     return w;
 }
 
-/* A client that has chosen a longer RENEW_TIMEOUT than the default, or none, wants its silence to be tolerated. */
+/* A client that has chosen a longer RENEW_TIMEOUT than the default, or none, wants late renewals to be tolerated. */
 static bool needs_watch(const struct instance_spec *d)
 {
     if (d == NULL || !spec_has_keeper(d) || !spec_may_accept_tcp(d))

@@ -46,8 +46,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/lease/lease.h \
 	src/model/registry/lease/overdue.c \
 	src/model/registry/lease/overdue.h \
-	src/model/registry/lease/silence.c \
-	src/model/registry/lease/silence.h \
+	src/model/registry/lease/silent.c \
+	src/model/registry/lease/silent.h \
 	src/model/registry/lease/timer.c \
 	src/model/registry/lease/timer.h \
 	src/model/registry/metrics.c \

@@ -13,7 +13,7 @@
 #include "model/registry/store.h"
 #include "model/spec/spec.h"
 
-#define SILENCE_MAX_S (24 * 3600) /* How long an instance outlasts its lease while its client is silent. */
+#define SILENT_MAX_S (24 * 3600) /* How long an instance outlasts its lease while its client is silent. */
 
 enum instance_state {
     STATE_NONE, /* Not registered. Callers see this only as the old or new state of a change. */
@@ -121,7 +121,7 @@ struct instance_checks {
     uint32_t min_interval_ms; /* Between regular probes, while another node owns the instance. */
     /* The next five are on the lease clock, or 0. */
     uint64_t renewed_ms;   /* The last renewal of a silent client, or when this node started the lease. */
-    uint64_t replied_ms;   /* When the address first replied to a probe during that silence. */
+    uint64_t replied_ms;   /* When the address first replied to a probe in that time. */
     uint64_t supported_ms; /* When the lease last counted as renewed without the client. */
     uint64_t blind_ms;     /* When this node last had reason to doubt its own network. */
     uint64_t named_ms;     /* When a name last had the instance although it was critical. */
@@ -276,7 +276,7 @@ static inline uint64_t instance_end_ms(const struct instance *i)
     if (i->deadline_ms == UINT64_MAX)
         return UINT64_MAX;
     if (instance_keeps_drain(i))
-        return i->deadline_ms + SILENCE_MAX_S * 1000;
+        return i->deadline_ms + SILENT_MAX_S * 1000;
     return i->deadline_ms;
 }
 /* Returns when the instance's flap suppression or lost state times out, or UINT64_MAX if it has no such timeout. */

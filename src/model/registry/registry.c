@@ -10,7 +10,7 @@
 #include "model/registry/cluster/proxy.h"
 #include "model/registry/cluster/replica.h"
 #include "model/registry/entry.h"
-#include "model/registry/lease/silence.h"
+#include "model/registry/lease/silent.h"
 #include "model/registry/names.h"
 #include "model/registry/override/apply.h"
 #include "model/registry/override/override.h"

@@ -169,11 +169,11 @@ void registry_set_tag_lender(struct registry *r, registry_lend_fn *fn, void *arg
 typedef bool registry_names_fn(const void *arg, const struct instance *i, enum grade grade);
 void registry_set_names(struct registry *r, registry_names_fn *fn, const void *arg);
 
-struct silence_counts {
+struct silent_counts {
     uint32_t n_hosts, n_silent; /* of the hosts whose clients keep instances registered */
     bool is_mass;               /* Most of them, and at least two, are silent. */
 };
-struct silence_counts registry_silence_counts(const struct registry *r);
+struct silent_counts registry_silent_counts(const struct registry *r);
 /* Calls `report`, which must not change the registry, for each host that has a silent client, or may have had one at
  * the previous call. Call it regularly, because it also frees the hosts that have no instance. */
 typedef void host_report_fn(void *arg, const char *host, bool is_silent, uint32_t n_instances);

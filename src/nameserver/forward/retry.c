@@ -545,7 +545,7 @@ static void end_race(struct forward *f, const struct forward_inflight *inflight,
 }
 
 /* Blames the upstreams that have timed out on a query to which another one has a usable response. */
-static void blame_silent_servers(struct forward *f, const struct forward_inflight *inflight)
+static void blame_timed_out_servers(struct forward *f, const struct forward_inflight *inflight)
 {
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++) {
         const struct forward_attempt *attempt = &inflight->attempts[i];
@@ -561,7 +561,7 @@ static void handle_usable(struct forward *f, struct forward_inflight *inflight, 
                           size_t len, uint64_t now_ms)
 {
     forward_loop_mark_usable(f, &inflight->query, server);
-    blame_silent_servers(f, inflight);
+    blame_timed_out_servers(f, inflight);
     if (awaits_preferred(f, inflight, server, now_ms) && is_negative(packet, len)) {
         if (hold_response(f, inflight, server, packet, len, now_ms))
             return;

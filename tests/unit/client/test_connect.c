@@ -324,7 +324,7 @@ static void no_feature_is_used_without_a_valid_hello(void **state)
     assert_false(client_may_use(&client, FEATURE_BASELINE));
 }
 
-static void silence_on_an_unusual_port_gets_a_hint(void **state)
+static void timeout_on_an_unusual_port_gets_a_hint(void **state)
 {
     net_a->reply_ms = NEVER;
     options.server = "a";
@@ -456,7 +456,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(feature_level_is_asked_for_again_when_it_is_old, set_up, tear_down),
         cmocka_unit_test_setup_teardown(server_is_too_old_by_its_version_and_not_by_its_level, set_up, tear_down),
         cmocka_unit_test_setup_teardown(no_feature_is_used_without_a_valid_hello, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(silence_on_an_unusual_port_gets_a_hint, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(timeout_on_an_unusual_port_gets_a_hint, set_up, tear_down),
         cmocka_unit_test_setup_teardown(empty_token_file_is_an_error, set_up, tear_down),
         cmocka_unit_test_setup_teardown(refusal_says_why_no_token_was_sent, set_up, tear_down),
         cmocka_unit_test_setup_teardown(info_is_read_or_its_failure_is_classified, set_up, tear_down),

@@ -360,7 +360,7 @@ static void hang_up(void)
     peer_fd = -1;
 }
 
-static void only_pings_learn_that_the_host_is_silent(void **state)
+static void only_pings_learn_that_the_host_is_unreachable(void **state)
 {
     static const int errors[] = {ETIMEDOUT, EHOSTUNREACH, ENETUNREACH};
     for (size_t i = 0; i < sizeof(errors) / sizeof(errors[0]); i++) {
@@ -374,7 +374,7 @@ static void only_pings_learn_that_the_host_is_silent(void **state)
     assert_counts(0, 3, 3);          /* They are not counted. */
 }
 
-static void connection_that_is_never_accepted_is_silent(void **state)
+static void connection_that_is_never_accepted_means_unreachable(void **state)
 {
     const struct proxy_request ping = {.kind = PEER_PING, .service = "", .id = "", .from = "a"};
     int other = socket(AF_INET, SOCK_STREAM, 0);
@@ -562,8 +562,8 @@ int main(void)
         ROW(unknown_request_ids_are_ignored),
         ROW(unauthenticated_peer_is_rejected),
         ROW(disconnect_fails_pending_requests),
-        ROW(only_pings_learn_that_the_host_is_silent),
-        ROW(connection_that_is_never_accepted_is_silent),
+        ROW(only_pings_learn_that_the_host_is_unreachable),
+        ROW(connection_that_is_never_accepted_means_unreachable),
         ROW(failure_and_recovery_are_logged_once),
         ROW(successful_ping_ends_the_backoff),
         ROW(idle_connection_may_close),

@@ -439,7 +439,7 @@ static void check_hosts(struct alerting *n)
 {
     char reason[ERR_TEXT_MAX];
     struct registry *registry = core_deps(n->deps.core)->registry;
-    const struct silence_counts counts = registry_silence_counts(registry);
+    const struct silent_counts counts = registry_silent_counts(registry);
     struct condition c = {.subject = "registration", .severity = SEVERITY_CRITICAL, .is_cluster_wide = true};
     if (counts.is_mass) {
         const char *cause = "a blocked registration port, a change of tokens, or a failure of the network or the hosts";

@@ -2,7 +2,7 @@
  * and port of one of ours. It is registered only until ours has a verdict, and lends ours its tags.
  *
  * While the listing is not current, no instance is added. After STALL_MS, the healthy ones become silent, so that the
- * rules of model/registry/lease/silence.c decide how long they stay. If only some of Consul's nodes are unreadable,
+ * rules of model/registry/lease/silent.c decide how long they stay. If only some of Consul's nodes are unreadable,
  * that applies only to their instances. */
 #include "config.h" /* _GNU_SOURCE */
 

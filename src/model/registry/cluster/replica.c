@@ -385,7 +385,7 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
         return rc;
     enum instance_state old = i->state;
     enum finding old_finding = i->finding;
-    if (finding_rules[old_finding].is_from_silence && ev->u.overlay.finding == FINDING_NONE && i->owner == NULL)
+    if (finding_rules[old_finding].is_from_silent_client && ev->u.overlay.finding == FINDING_NONE && i->owner == NULL)
         (void)overdue_restart(entry_of(i), now_ms);
     set_overlay(r, entry_of(i), ev->u.overlay);
     if (i->owner == NULL) { /* What the overlay has learned about the client outlasts the outage. */

@@ -63,7 +63,7 @@ static enum finding judge_all_checks(const struct evidence *ev)
     return worst;
 }
 
-static enum finding judge_silence(const struct evidence *ev)
+static enum finding judge_silent_client(const struct evidence *ev)
 {
     if (ev->is_claimed || ev->previous == FINDING_GONE)
         return FINDING_GONE;
@@ -77,7 +77,7 @@ static enum finding judge_silence(const struct evidence *ev)
         return FINDING_LAST_REPORT;
     if (ev->probed.sign != SIGN_ABSENT)
         return FINDING_NONE;
-    bool are_all_silent = ev->sighted_ms < SIGHTED_MS; /* The silence of its own client then says nothing about it. */
+    bool are_all_silent = ev->sighted_ms < SIGHTED_MS; /* A silent client then says nothing about its instance. */
     if (ev->port.sign == SIGN_SUCCESS && are_all_silent)
         return FINDING_UNHEARD;
     if (ev->port.sign == SIGN_PENDING && ev->previous == FINDING_UNHEARD)
@@ -88,8 +88,8 @@ static enum finding judge_silence(const struct evidence *ev)
 enum finding grade_instance(const struct evidence *ev)
 {
     enum finding of_checks = judge_all_checks(ev);
-    enum finding of_silence = ev->is_silent ? judge_silence(ev) : FINDING_NONE;
-    enum finding worst = MAX(of_checks, of_silence);
+    enum finding of_client = ev->is_silent ? judge_silent_client(ev) : FINDING_NONE;
+    enum finding worst = MAX(of_checks, of_client);
     if (ev->is_suspected && !ev->is_silent)
         worst = MAX(worst, FINDING_SUSPECTED);
 
@@ -98,6 +98,6 @@ enum finding grade_instance(const struct evidence *ev)
     if (!has_succeeded && finding_rules[worst].grade < finding_rules[ev->previous].grade)
         worst = ev->previous; /* Only a success raises a grade. */
 
-    bool would_forget_vacancy = worst == FINDING_FAILED && of_silence == FINDING_VACANT;
+    bool would_forget_vacancy = worst == FINDING_FAILED && of_client == FINDING_VACANT;
     return would_forget_vacancy ? FINDING_GONE : worst;
 }

@@ -36,8 +36,8 @@ enum finding {
 struct finding_rule {
     const char *name; /* For programs; it never changes. */
     enum grade grade;
-    bool is_from_silence; /* The client's last reports have not caused it. */
-    const char *text;     /* For people. */
+    bool is_from_silent_client; /* The client's last reports have not caused it. */
+    const char *text;           /* For people. */
 };
 extern const struct finding_rule finding_rules[N_FINDINGS];
 enum finding finding_parse(const char *name); /* Returns FINDING_NONE for an unknown name. */
@@ -71,8 +71,8 @@ struct evidence {
     bool is_silent;              /* Its client has stopped renewing. The remaining members matter only then. */
     uint32_t silent_ms;          /* Since its last renewal. */
     struct observation port;     /* The probe that the server adds if it runs no check. */
-    bool is_unanswered;          /* The address has been probed, and has never replied during the silence. */
-    uint32_t replying_ms;        /* Since its first reply during the silence, or 0. */
+    bool is_unanswered;          /* The address has been probed, and has never replied since the client fell silent. */
+    uint32_t replying_ms;        /* Since its first reply in that time, or 0. */
     bool is_claimed;             /* Another client has newly registered the address and port, from that address. */
 };
 

@@ -91,7 +91,7 @@ enum check_status check_status_of(struct verdict v, const struct check_spec *spe
         return CHECK_WARNING;
     if (v.state != STATE_CRITICAL)
         return CHECK_NONE;
-    return spec->is_delegated && finding_rules[v.finding].is_from_silence ? CHECK_PASSING : CHECK_CRITICAL;
+    return spec->is_delegated && finding_rules[v.finding].is_from_silent_client ? CHECK_PASSING : CHECK_CRITICAL;
 }
 
 void checks_restore(struct instance_checks *checks, struct verdict v)

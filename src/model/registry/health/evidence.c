@@ -4,7 +4,7 @@
 #include "base/minmax.h"
 #include "model/registry/health/checks.h"
 #include "model/registry/lease/overdue.h"
-#include "model/registry/lease/silence.h"
+#include "model/registry/lease/silent.h"
 
 struct evidence evidence_begin(const struct instance *i, uint64_t now_ms)
 {
@@ -76,7 +76,7 @@ struct evidence evidence_collect(const struct instance *i, uint64_t now_ms)
     if (is_imported) /* No client could bring it back, and whatever has cut off Consul may affect the probes. */
         ev.sighted_ms = 0;
     else
-        silence_add_evidence(i, now_ms, &ev);
+        silent_add_evidence(i, now_ms, &ev);
     return ev;
 }
 
@@ -132,6 +132,6 @@ uint64_t evidence_due_ms(const struct instance *i, uint64_t now_ms)
     }
     if (i->is_silent && i->checks != NULL && i->checks->renewed_ms + GRADE_VACANCY_MS > now_ms)
         due_ms = MIN(due_ms, i->checks->renewed_ms + GRADE_VACANCY_MS);
-    uint64_t limit_ms = silence_limit_ms(i);
+    uint64_t limit_ms = silent_limit_ms(i);
     return limit_ms > now_ms ? MIN(due_ms, limit_ms) : due_ms;
 }

@@ -9,7 +9,7 @@ struct evidence evidence_begin(const struct instance *i, uint64_t now_ms);
 /* Adds the state `c` of check `k` of the spec `owner`. */
 void evidence_add_check(struct evidence *ev, const struct instance_spec *owner, size_t k, const struct check_state *c,
                         uint64_t now_ms);
-/* Returns the evidence of the checks that this node runs, and of the client's silence. */
+/* Returns the evidence of the checks that this node runs, and of a silent client. */
 struct evidence evidence_collect(const struct instance *i, uint64_t now_ms);
 /* Returns when the evidence next changes without a new result, or UINT64_MAX. It is later than `now_ms`. */
 uint64_t evidence_due_ms(const struct instance *i, uint64_t now_ms);

@@ -24,7 +24,7 @@ static bool is_critical(const struct instance_checks *checks, int k)
     return k >= 0 && checks->states[k].status == CHECK_CRITICAL;
 }
 
-/* Returns whether the check's own result explains a failure better than the silence of the client does. */
+/* Returns whether the check's own result explains a failure better than a silent client does. */
 static bool is_telling(const struct instance_checks *checks, int k)
 {
     if (!is_critical(checks, k))
@@ -62,7 +62,7 @@ char *change_health_reason(const struct registry_change *change, char out[CHECKS
     const struct instance *i = change->instance;
     bool has_only_remote_checks = i->owner != NULL && instance_n_checks(i) == 0;
     bool has_remote_finding = has_only_remote_checks && finding_is_notable(i->finding) && !spec_is_bound(i->spec);
-    bool is_from_overlay = i->overlaid == STATE_CRITICAL || finding_rules[i->finding].is_from_silence;
+    bool is_from_overlay = i->overlaid == STATE_CRITICAL || finding_rules[i->finding].is_from_silent_client;
     bool is_unexplained = is_from_overlay && !instance_is_overdue(i) && !is_critical(i->checks, find_worst(i->checks));
     if (change->reason != NULL)
         snprintf(out, CHECKS_REASON_MAX, "%s", change->reason);

@@ -10,7 +10,7 @@
 #include "base/text/cstr.h"
 #include "model/registry/entry.h"
 #include "model/registry/health/check_tags.h"
-#include "model/registry/lease/silence.h"
+#include "model/registry/lease/silent.h"
 #include "model/registry/write/op.h"
 
 /* ── probes ── */
@@ -73,7 +73,7 @@ void probe_apply(struct entry *e, const struct event *ev, struct check_output ou
     if (result.is_own_fault)
         e->pub.checks->blind_ms = now_ms;
     if (result.kind != FAILURE_TIMEOUT) /* Even a wait for the response proves nothing, on a kept connection. */
-        silence_note_reply(&e->pub, now_ms);
+        silent_note_reply(&e->pub, now_ms);
 }
 
 /* ── REPORT and TTL check expiry ── */

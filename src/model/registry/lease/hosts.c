@@ -7,13 +7,13 @@
 #include "model/registry/private.h"
 
 #define CLAIMS     4096
-#define BACKLOG_MS 1000 /* The silences of a few hosts are stored well within this time. */
+#define BACKLOG_MS 1000 /* The instances of a few hosts are marked as silent well within this time. */
 
 struct client_host {
     struct map_node node;
     struct list reportable;
     uint32_t n_instances, n_silent;
-    bool is_gone; /* Its last instance has left during a mass silence. It still counts, or that would end by itself. */
+    bool is_gone; /* Its last instance left while most hosts were silent. It still counts towards that majority. */
     bool is_remote;
     char name[];
 };
@@ -106,23 +106,23 @@ void hosts_count(struct registry *r, struct service *s, const struct instance_sp
     struct client_host *host = host_get(r, spec_keeper_host(d));
     if (host == NULL)
         return;
-    bool is_in_mass_silence = spec_is_silent(d) && registry_silence_counts(r).is_mass;
+    bool is_silent_with_most = spec_is_silent(d) && registry_silent_counts(r).is_mass;
     count_host(h, host, -1);
     add(&host->n_instances, change);
     if (spec_is_silent(d))
         add(&host->n_silent, change);
-    host->is_gone = host->n_instances == 0 && is_in_mass_silence;
+    host->is_gone = host->n_instances == 0 && is_silent_with_most;
     count_host(h, host, 1);
     if (host->n_silent > 0 || host->n_instances == 0)
         list_move(&h->reportable, &host->reportable);
 }
 
-struct silence_counts registry_silence_counts(const struct registry *r)
+struct silent_counts registry_silent_counts(const struct registry *r)
 {
     const struct client_hosts *h = &r->hosts;
     bool is_majority = h->n_silent >= 2 && 2 * h->n_silent > h->n_hosts;
     bool is_mass = is_majority && h->n_silent > h->n_gone; /* It ends with the last silent instance. */
-    return (struct silence_counts){.n_hosts = h->n_hosts, .n_silent = h->n_silent, .is_mass = is_mass};
+    return (struct silent_counts){.n_hosts = h->n_hosts, .n_silent = h->n_silent, .is_mass = is_mass};
 }
 
 bool hosts_are_all_silent(const struct client_hosts *h)
@@ -142,7 +142,7 @@ void registry_report_hosts(struct registry *r, host_report_fn *report, void *arg
     struct client_hosts *h = &r->hosts;
     if (h->claims == NULL)
         return;
-    bool is_mass = registry_silence_counts(r).is_mass;
+    bool is_mass = registry_silent_counts(r).is_mass;
     LIST_FOR_EACH_SAFE (struct client_host, host, &h->reportable, reportable) {
         if (host->is_gone && is_mass)
             continue;

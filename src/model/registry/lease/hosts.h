@@ -15,7 +15,7 @@ struct client_hosts {
     struct claim *claims;               /* A lossy table of the latest registration at each address and port. */
     uint32_t n_hosts, n_silent, n_gone; /* Each includes the next. */
     uint32_t n_remote, n_remote_silent; /* The first two, without the hosts of the servers. */
-    uint32_t n_writes;                  /* Silences that the store has yet to commit. */
+    uint32_t n_writes;                  /* Silent marks that the store has yet to commit. */
     uint64_t writing_ms;                /* When n_writes was last 0. */
     uint64_t blind_ms;                  /* When hosts_observe last found the server blind, or 0. */
 };
@@ -29,8 +29,8 @@ void hosts_count(struct registry *r, struct service *s, const struct instance_sp
 void hosts_fini(struct client_hosts *h);
 
 bool hosts_are_all_silent(const struct client_hosts *h); /* There are several remote hosts, and none is heard. */
-/* Updates blind_ms. The server is blind while it has several remote clients and hears none of them, and while silences
- * have been waiting for the store for over a second, as thousands may. Call it whenever a silent instance is
+/* Updates blind_ms. The server is blind while it has several remote clients and hears none of them, and while silent
+ * marks have been waiting for the store for over a second, as thousands may. Call it whenever a silent instance is
  * reconciled, which also happens just before its client's return is stored. */
 void hosts_observe(struct client_hosts *h, uint64_t now_ms);
 

@@ -9,7 +9,7 @@
 
 #include "base/clock.h"
 #include "model/registry/entry.h"
-#include "model/registry/lease/silence.h"
+#include "model/registry/lease/silent.h"
 
 uint32_t renew_timeout_ms(const struct instance_spec *d)
 {
@@ -48,7 +48,7 @@ static bool is_running(const struct entry *e)
 static void set_overdue(struct instance_checks *c)
 {
     c->is_overdue = true;
-    c->is_suspected = false; /* The silence is the better evidence. */
+    c->is_suspected = false; /* A silent client is the better evidence. */
     c->renew_by_ms = 0;
 }
 
@@ -57,7 +57,7 @@ bool verdict_implies_overdue(const struct instance *i, struct verdict v)
     bool is_kept = i->is_silent && spec_has_keeper(i->spec);
     if (!is_kept && renew_timeout_ms(i->spec) == 0)
         return false;
-    if (finding_rules[v.finding].is_from_silence || v.finding == FINDING_LAST_REPORT)
+    if (finding_rules[v.finding].is_from_silent_client || v.finding == FINDING_LAST_REPORT)
         return true;
     return v.state == STATE_CRITICAL && (is_kept || !spec_has_health_check(i->spec, i->service->policy.check));
 }
@@ -72,7 +72,7 @@ void overdue_restore(struct entry *e, struct verdict v, uint64_t now_ms)
         return;
     set_overdue(e->pub.checks);
     if (finding_rests_on_port(v.finding))
-        silence_note_reply(&e->pub, now_ms);
+        silent_note_reply(&e->pub, now_ms);
 }
 
 void overdue_adopt(struct entry *e, const struct owner *previous)

@@ -10,7 +10,7 @@
 #include "model/registry/health/checks.h"
 #include "model/registry/health/evidence.h"
 #include "model/registry/lease/overdue.h"
-#include "model/registry/lease/silence.h"
+#include "model/registry/lease/silent.h"
 #include "model/registry/private.h"
 #include "model/registry/quota/enforce.h"
 
@@ -37,7 +37,7 @@ static uint64_t timeout_ms(const struct entry *e, uint64_t now_ms)
         end_ms = MAX(end_ms, (uint64_t)e->retry_ms);
     else
         end_ms = MIN(end_ms, instance_end_ms(&e->pub));
-    end_ms = MIN(end_ms, MAX(silence_due_ms(e), (uint64_t)e->retry_ms));
+    end_ms = MIN(end_ms, MAX(silent_due_ms(e), (uint64_t)e->retry_ms));
     return clock_earlier(end_ms, overdue_due_ms(e));
 }
 

@@ -11,7 +11,7 @@
 #include "model/registry/health/check_tags.h"
 #include "model/registry/health/checks.h"
 #include "model/registry/lease/lease.h"
-#include "model/registry/lease/silence.h"
+#include "model/registry/lease/silent.h"
 #include "model/registry/private.h"
 #include "model/registry/write/install.h"
 #include "model/registry/write/op.h"
@@ -43,7 +43,7 @@ int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
     if (rc != 0)
         return rc;
     op->drains = op_resulting_drains(op);
-    if (op->cause == OP_ADOPT || op->cause == OP_SILENCE)
+    if (op->cause == OP_ADOPT || op->cause == OP_MARK_SILENT)
         op->verdict = instance_own_verdict(&e->pub);
     else if (op->drains != 0)
         op->verdict = plain_verdict(STATE_DRAINING);
@@ -96,16 +96,16 @@ static void reply_unwritten(struct registry *r, const struct op *op, const struc
                     "cannot write the %s to the store; nothing has changed, try again", what);
 }
 
-/* Installs the spec and the checks of a put. That restarts the lease and RENEW_TIMEOUT, except for OP_SILENCE. */
+/* Installs the spec and the checks of a put. That restarts the lease and RENEW_TIMEOUT, except for OP_MARK_SILENT. */
 static void install_put(struct registry *r, struct op *op, uint64_t now_ms)
 {
     struct entry *e = op->entry;
     uint64_t renew_by_ms = e->pub.checks != NULL ? e->pub.checks->renew_by_ms : 0;
     bool was_overdue = instance_is_overdue(&e->pub);
-    uint64_t renewed_ms = op->cause == OP_SILENCE ? silence_renewed_ms(e) : 0;
+    uint64_t renewed_ms = op->cause == OP_MARK_SILENT ? silent_renewed_ms(e) : 0;
     entry_install(r, e, op->spec, op->checks, now_ms);
     op->checks = NULL;
-    if (op->cause != OP_SILENCE) {
+    if (op->cause != OP_MARK_SILENT) {
         e->pub.deadline_ms = lease_end(r, e, now_ms);
         return;
     }
@@ -119,7 +119,7 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
 {
     struct entry *e = op->entry;
     if (update->kind != UPDATE_DONE) {
-        if (op->cause == OP_SILENCE)
+        if (op->cause == OP_MARK_SILENT)
             e->retry_ms = now_ms + RETRY_MS;
         reply_unwritten(r, op, update, "registration", out);
         return;

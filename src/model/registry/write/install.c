@@ -211,7 +211,7 @@ void entry_install(struct registry *r, struct entry *e, struct instance_spec *sp
         begin_checks(e, checks, now_ms);
         checks_replace(e, checks);
     } else if (renew_timeout_ms(spec) > 0 || spec_is_silent(spec)) {
-        checks_replace(e, checks); /* It holds no checks, but the state of the timeout and the silence. */
+        checks_replace(e, checks); /* It holds no checks, but the state of the timeout and of a silent client. */
     } else {
         checks_clear(e->pub.checks);
         checks_free(checks);

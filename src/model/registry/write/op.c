@@ -131,14 +131,14 @@ struct effect *op_send(struct registry *r, struct op *op, enum store_op_kind kin
     op->kind = kind;
     op->ticket = ++r->next_ticket;
     map_insert(&r->ops, &op->node, ticket_hash(r, op->ticket));
-    if (op->cause == OP_SILENCE)
+    if (op->cause == OP_MARK_SILENT)
         r->hosts.n_writes++;
     at->u.persist = (struct store_op){.ticket = op->ticket, .kind = kind, .revision = r->revision};
     return at;
 }
 
 /* Returns whether the request is a REGISTER whose RENEW_TIMEOUT applies. The owner must then be the node that the
- * client uses, or it would mistake that node's downtime for silence. */
+ * client uses, or it would mistake that node's downtime for a silent client. */
 static bool is_timed_renewal(const struct op *op)
 {
     if (op->cause != OP_REGISTER || renew_timeout_ms(op->spec) == 0)
@@ -190,7 +190,7 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
 void op_untrack(struct registry *r, struct op *op)
 {
     map_remove(&r->ops, &op->node);
-    if (op->cause == OP_SILENCE)
+    if (op->cause == OP_MARK_SILENT)
         r->hosts.n_writes--;
     quota_unreserve(r, op);
     if (op->entry != NULL)

@@ -23,10 +23,10 @@ enum op_cause {
     OP_DRAIN,
     OP_REPORT,
     /* Changes that the registry starts itself. */
-    OP_EXPIRE,  /* Deletes an instance whose lease has ended. */
-    OP_REMOVE,  /* Deletes an instance whose check was critical for longer than its `remove=` option allows. */
-    OP_STATE,   /* Writes a new state or new check tags. */
-    OP_SILENCE, /* Writes the instance again as silent, without renewing its lease. */
+    OP_EXPIRE,      /* Deletes an instance whose lease has ended. */
+    OP_REMOVE,      /* Deletes an instance whose check was critical for longer than its `remove=` option allows. */
+    OP_STATE,       /* Writes a new state or new check tags. */
+    OP_MARK_SILENT, /* Writes the instance again as silent, without renewing its lease. */
     /* Changes to static (file-defined) instances. */
     OP_ADD_STATIC,
     OP_REMOVE_STATIC,
@@ -84,7 +84,7 @@ static inline bool entry_has_waiting(const struct entry *e)
 
 static inline bool op_is_internal(const struct op *op) /* Returns whether the registry starts it, and repeats it. */
 {
-    return op->cause >= OP_EXPIRE && op->cause <= OP_SILENCE;
+    return op->cause >= OP_EXPIRE && op->cause <= OP_MARK_SILENT;
 }
 
 /* Returns the drains that the instance has once `op` is applied. A REGISTER comes from the successor of a stopping

@@ -21,7 +21,7 @@
 #include "model/registry/lease/holder.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"
-#include "model/registry/lease/silence.h"
+#include "model/registry/lease/silent.h"
 #include "model/registry/lease/timer.h"
 #include "model/registry/private.h"
 #include "model/registry/write/commit.h"
@@ -164,8 +164,8 @@ static bool find_due_change(const struct entry *e, uint64_t now_ms, enum op_caus
         *cause = OP_REMOVE;
     else if (needs_state_write(e, now_ms))
         *cause = OP_STATE;
-    else if (may_retry && silence_due_ms(e) <= now_ms)
-        *cause = OP_SILENCE;
+    else if (may_retry && silent_due_ms(e) <= now_ms)
+        *cause = OP_MARK_SILENT;
     else
         return false;
     return true;
@@ -178,9 +178,9 @@ static int prepare_due_change(struct registry *r, struct op *op, uint64_t now_ms
         const struct tag_tally tally = check_tags_tally_all(&op->entry->pub);
         return check_tags_prepare(r, op, &tally, now_ms);
     }
-    if (op->cause != OP_SILENCE)
+    if (op->cause != OP_MARK_SILENT)
         return 0;
-    int rc = silence_begin(op->entry, &op->spec);
+    int rc = silent_mark(op->entry, &op->spec);
     return rc != 0 ? rc : put_prepare(r, op, now_ms);
 }
 
@@ -191,7 +191,7 @@ static int start_due_change(struct registry *r, struct entry *e, struct op **spa
 {
     if (r->is_paused)
         return 0;
-    silence_review(r, e, now_ms);
+    silent_review(r, e, now_ms);
     remove_postpone(e, now_ms);
     if (entry_due_ms(e, now_ms) > now_ms)
         return 0;
@@ -206,7 +206,7 @@ static int start_due_change(struct registry *r, struct entry *e, struct op **spa
         return rc;
     size_t n_effects = out->n;
     overdue_expire(e, now_ms);
-    silence_extend_lease(e, now_ms, out);
+    silent_extend_lease(e, now_ms, out);
     enum op_cause cause;
     if (!find_due_change(e, now_ms, &cause))
         return 0;
@@ -219,7 +219,7 @@ static int start_due_change(struct registry *r, struct entry *e, struct op **spa
         return ERR_NOMEM;
     *spare = NULL;
     op->drains = e->pub.drains;
-    if (cause == OP_SILENCE) {
+    if (cause == OP_MARK_SILENT) {
         if (r->hosts.n_writes == 0)
             r->hosts.writing_ms = now_ms;
         op_persist(r, op, STORE_PUT, out);

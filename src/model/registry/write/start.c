@@ -16,7 +16,7 @@
 #include "model/registry/health/results.h"
 #include "model/registry/lease/holder.h"
 #include "model/registry/lease/lease.h"
-#include "model/registry/lease/silence.h"
+#include "model/registry/lease/silent.h"
 #include "model/registry/names.h"
 #include "model/registry/private.h"
 #include "model/registry/write/commit.h"
@@ -187,7 +187,7 @@ static int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struc
         return 0;
     }
     if (e->pub.is_silent) {
-        int rc = silence_end(e, &op->spec);
+        int rc = silent_unmark(e, &op->spec);
         return rc != 0 ? rc : put_start(r, op, now_ms, out);
     }
     if (e->pub.state == STATE_LOST) {

@@ -186,7 +186,7 @@ static void any_sign_of_life_begins_another_round(void **state)
     assert_did(RESET);
 }
 
-static void a_stall_of_the_loader_is_no_silence(void **state)
+static void a_stall_of_the_loader_is_no_timeout(void **state)
 {
     track(TRACKED_OPEN, FORMER);
     review();
@@ -233,7 +233,7 @@ int main(void)
         TEST(pending_connections_move_only_from_a_former_target),
         TEST(a_silent_host_is_reset_after_ten_seconds),
         TEST(any_sign_of_life_begins_another_round),
-        TEST(a_stall_of_the_loader_is_no_silence),
+        TEST(a_stall_of_the_loader_is_no_timeout),
         TEST(a_target_that_is_up_again_keeps_its_connections),
         TEST(only_the_replaced_holder_is_reset_at_once),
         TEST(a_failed_listing_is_not_used),

@@ -6,7 +6,7 @@ unit_tests += \
 	tests/unit/model/registry/test_reload \
 	tests/unit/model/registry/test_requests \
 	tests/unit/model/registry/test_scale \
-	tests/unit/model/registry/test_silence
+	tests/unit/model/registry/test_silent
 
 tests_unit_model_registry_test_check_SOURCES = tests/unit/model/registry/test_check.c $(heap)
 tests_unit_model_registry_test_check_LDFLAGS = $(WRAP_HEAP)
@@ -21,5 +21,5 @@ tests_unit_model_registry_test_requests_SOURCES = tests/unit/model/registry/test
 tests_unit_model_registry_test_requests_LDFLAGS = $(WRAP_HEAP)
 tests_unit_model_registry_test_scale_SOURCES = tests/unit/model/registry/test_scale.c $(heap)
 tests_unit_model_registry_test_scale_LDFLAGS = $(WRAP_HEAP)
-tests_unit_model_registry_test_silence_SOURCES = tests/unit/model/registry/test_silence.c $(heap) $(registry_fixture)
-tests_unit_model_registry_test_silence_LDFLAGS = $(WRAP_HEAP)
+tests_unit_model_registry_test_silent_SOURCES = tests/unit/model/registry/test_silent.c $(heap) $(registry_fixture)
+tests_unit_model_registry_test_silent_LDFLAGS = $(WRAP_HEAP)

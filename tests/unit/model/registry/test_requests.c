@@ -308,7 +308,7 @@ static void amendment_that_waits_for_a_successor_keeps_the_new_holder(void **sta
     assert_replaced_client_gets(ERR_BLOCKED);
 }
 
-static void failed_write_of_a_silence_is_retried_after_a_second(void **state)
+static void failed_write_of_a_silent_mark_is_retried_after_a_second(void **state)
 {
     run("register " WEB_A " renew_timeout=10 holder=h keeper=t@h1");
     run("store failing");
@@ -637,7 +637,7 @@ int main(void)
         TEST(drain_does_not_restore_a_lost_instance),
         TEST(lack_of_memory_does_not_lose_the_holder),
         TEST(amendment_that_waits_for_a_successor_keeps_the_new_holder),
-        TEST(failed_write_of_a_silence_is_retried_after_a_second),
+        TEST(failed_write_of_a_silent_mark_is_retried_after_a_second),
         TEST(paused_node_remembers_the_renewals_that_it_refuses),
         TEST(refused_renewal_is_no_longer_overdue),
         TEST(reply_that_writes_nothing_waits_for_a_current_replica),

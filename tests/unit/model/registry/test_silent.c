@@ -1,5 +1,5 @@
 /* Tests what the registry reports about silent clients, how it treats replaced ones, and how long imported
- * instances and check tags outlast failures. The transcript tests/sim/registry/silence.txt has the timelines. */
+ * instances and check tags outlast failures. The transcript tests/sim/registry/silent.txt has the timelines. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -72,9 +72,9 @@ static bool is_served(const char *id)
     return i != NULL && instance_is_served(i);
 }
 
-/* ── the beginning of a silence ── */
+/* ── marking an instance as silent ── */
 
-static void silence_begins_at_60_percent_of_the_first_deadline(void **state)
+static void instance_is_marked_silent_at_60_percent_of_the_first_deadline(void **state)
 {
     keep("a", 1, "ttl=100s");
     keep("b", 1, "ttl=100s renew_timeout=200");
@@ -125,7 +125,7 @@ static void print_host(void *arg, const char *host, bool is_silent, uint32_t n_i
 /* Returns the counts of the hosts, followed by a report. */
 static const char *hosts(void)
 {
-    struct silence_counts n = registry_silence_counts(f.registry);
+    struct silent_counts n = registry_silent_counts(f.registry);
     buf_reset(&f.out);
     buf_printf(&f.out, "%u of %u%s", n.n_silent, n.n_hosts, n.is_mass ? ", mass" : "");
     registry_report_hosts(f.registry, print_host, &f.out);
@@ -151,7 +151,7 @@ static void host_is_reported_while_a_client_is_silent_and_once_more(void **state
     assert_string_equal(hosts(), "0 of 0");
 }
 
-static void host_that_loses_its_instances_counts_until_the_mass_silence_ends(void **state)
+static void host_that_loses_its_instances_counts_while_most_are_silent(void **state)
 {
     keep("a", 1, SOON_SILENT);
     keep("b", 2, SOON_SILENT);
@@ -168,7 +168,7 @@ static void host_that_loses_its_instances_counts_until_the_mass_silence_ends(voi
     keep("a", 1, SOON_SILENT);
     keep("b", 2, SOON_SILENT);
     run("at 14s");
-    assert_true(registry_silence_counts(f.registry).is_mass);
+    assert_true(registry_silent_counts(f.registry).is_mass);
 }
 
 static void keeper_is_a_token_at_a_host(void **state)
@@ -215,7 +215,7 @@ static void silent_instance_outlasts_an_upgrade(void **state)
 static void only_a_new_claim_of_the_same_endpoint_ends_the_stay(void **state)
 {
     static const struct {
-        const char *before, *after; /* Registered before the last renewal, and during the silence. */
+        const char *before, *after; /* Registered before the last renewal, and after the client fell silent. */
         const char *sender;
         bool stays;
     } rows[] = {
@@ -255,7 +255,7 @@ static void lease_is_extended_in_steps_until_another_client_claims_the_port(void
     assert_false(is_served("a"));
 }
 
-static void portless_instance_yields_to_a_confirmed_one_in_a_mass_silence(void **state)
+static void portless_instance_yields_to_a_confirmed_one_while_most_are_silent(void **state)
 {
     run("register web a 10.0.0.1 0 holder=a keeper=t@h1 " SOON_SILENT);
     keep("b", 2, SOON_SILENT);
@@ -400,16 +400,16 @@ int main(void)
 {
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        TEST(silence_begins_at_60_percent_of_the_first_deadline),
+        TEST(instance_is_marked_silent_at_60_percent_of_the_first_deadline),
         TEST(port_is_probed_only_if_that_adds_evidence),
         TEST(host_is_reported_while_a_client_is_silent_and_once_more),
-        TEST(host_that_loses_its_instances_counts_until_the_mass_silence_ends),
+        TEST(host_that_loses_its_instances_counts_while_most_are_silent),
         TEST(keeper_is_a_token_at_a_host),
         TEST(silent_instance_leaves_when_its_token_is_revoked),
         TEST(silent_instance_outlasts_an_upgrade),
         TEST(only_a_new_claim_of_the_same_endpoint_ends_the_stay),
         TEST(lease_is_extended_in_steps_until_another_client_claims_the_port),
-        TEST(portless_instance_yields_to_a_confirmed_one_in_a_mass_silence),
+        TEST(portless_instance_yields_to_a_confirmed_one_while_most_are_silent),
         TEST(failing_tag_check_does_not_cast_doubt_on_the_instance),
         TEST(lost_instance_does_not_count_for_its_host),
         TEST(replaced_client_cannot_disturb_its_successor),
@@ -420,5 +420,5 @@ int main(void)
         TEST(sole_holder_keeps_its_tag_through_timeouts_but_not_for_ever),
         TEST(holder_loses_its_tag_by_an_answer_or_to_one_that_works),
     };
-    return cmocka_run_group_tests_name("silence", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("silent", tests, NULL, NULL);
 }

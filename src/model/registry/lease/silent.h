@@ -1,31 +1,31 @@
 /* Gathers evidence about an instance whose client has stopped renewing, and keeps it registered while a name has it.
  * This needs the attribute KEEPER. See "Silent clients" in docs/design/registry.md. */
-#ifndef MODEL_REGISTRY_LEASE_SILENCE_H
-#define MODEL_REGISTRY_LEASE_SILENCE_H
+#ifndef MODEL_REGISTRY_LEASE_SILENT_H
+#define MODEL_REGISTRY_LEASE_SILENT_H
 
 #include "model/registry/entry.h"
 
 /* Returns when the owner is to write the instance as silent, or UINT64_MAX for never. */
-uint64_t silence_due_ms(const struct entry *e);
+uint64_t silent_due_ms(const struct entry *e);
 /* Builds the spec for that write, or the one that a renewal restores. The caller owns it. Returns 0 or ERR_NOMEM. */
-int silence_begin(const struct entry *e, struct instance_spec **out) MUST_CHECK;
-int silence_end(const struct entry *e, struct instance_spec **out) MUST_CHECK;
+int silent_mark(const struct entry *e, struct instance_spec **out) MUST_CHECK;
+int silent_unmark(const struct entry *e, struct instance_spec **out) MUST_CHECK;
 
 /* Returns when the client last renewed the lease, or when this node started it. */
-uint64_t silence_renewed_ms(const struct entry *e);
+uint64_t silent_renewed_ms(const struct entry *e);
 
 /* Returns when a client that is stored as silent counts as such even without RENEW_TIMEOUT, or else UINT64_MAX. */
-uint64_t silence_limit_ms(const struct instance *i);
+uint64_t silent_limit_ms(const struct instance *i);
 /* Applies an EVENT_SUSPICION. The entry's timer then writes the new grade. */
 void suspicion_event(struct registry *r, const struct event *ev, uint64_t now_ms);
 /* Notes that the instance's address has replied to a probe, in whatever way. */
-void silence_note_reply(struct instance *i, uint64_t now_ms);
+void silent_note_reply(struct instance *i, uint64_t now_ms);
 /* Sets ev->is_suspected, ev->is_silent and the members that depend on it. Call it after adding the checks. */
-void silence_add_evidence(const struct instance *i, uint64_t now_ms, struct evidence *ev);
+void silent_add_evidence(const struct instance *i, uint64_t now_ms, struct evidence *ev);
 /* Counts the lease of a silent instance as renewed if a name has it, or if a blind server cannot judge it. Call it
  * whenever the entry is reconciled. */
-void silence_review(const struct registry *r, struct entry *e, uint64_t now_ms);
+void silent_review(const struct registry *r, struct entry *e, uint64_t now_ms);
 /* Moves a deadline that has been reached, as far as the lease has counted as renewed. Appends EFFECT_LEASE if so. */
-void silence_extend_lease(struct entry *e, uint64_t now_ms, struct effects *out);
+void silent_extend_lease(struct entry *e, uint64_t now_ms, struct effects *out);
 
 #endif

@@ -1,7 +1,7 @@
 /* The owner writes the instance again with the attribute SILENT and, unless the server checks it anyway, with a TCP
  * check of its port. The scheduler, the stores and the other nodes treat that like any registration, so the state
  * survives restarts and adoptions. The client's next REGISTER or RENEW replaces it. */
-#include "model/registry/lease/silence.h"
+#include "model/registry/lease/silent.h"
 
 #include <string.h>
 
@@ -17,7 +17,7 @@
 
 /* ── beginning and end ── */
 
-uint64_t silence_renewed_ms(const struct entry *e)
+uint64_t silent_renewed_ms(const struct entry *e)
 {
     if (e->pub.checks != NULL && e->pub.checks->renewed_ms != 0) /* The deadline may have been extended. */
         return e->pub.checks->renewed_ms;
@@ -34,7 +34,7 @@ static uint64_t unrenewed_at_ms(const struct instance *i, uint64_t renewed_ms, u
     return MAX(renewed_ms + limit_ms * percent / 100, resumed_ms + limit_after_pause_ms * percent / 100);
 }
 
-uint64_t silence_due_ms(const struct entry *e)
+uint64_t silent_due_ms(const struct entry *e)
 {
     const struct instance_spec *d = e->pub.spec;
     if (!spec_has_keeper(d) || e->pub.is_silent)
@@ -49,7 +49,7 @@ uint64_t silence_due_ms(const struct entry *e)
     uint64_t limit_ms = d->lease_ms;
     if (renew_timeout_ms(d) != 0)
         limit_ms = MIN(limit_ms, renew_timeout_ms(d));
-    return unrenewed_at_ms(&e->pub, silence_renewed_ms(e), limit_ms, PROBE_PERCENT);
+    return unrenewed_at_ms(&e->pub, silent_renewed_ms(e), limit_ms, PROBE_PERCENT);
 }
 
 /* Returns the value of SILENT, which says how the server can confirm the instance. */
@@ -81,7 +81,7 @@ static void set_silent(struct spec_input *in, const void *arg)
     in->checks = edit->checks;
 }
 
-int silence_begin(const struct entry *e, struct instance_spec **out)
+int silent_mark(const struct entry *e, struct instance_spec **out)
 {
     const char *checks[SPEC_CHECKS_MAX];
     const struct silent_edit edit = {.checks = checks, .evidence = choose_evidence(&e->pub)};
@@ -95,14 +95,14 @@ static void clear_silent(struct spec_input *in, const void *spec)
         in->n_checks--;
 }
 
-int silence_end(const struct entry *e, struct instance_spec **out)
+int silent_unmark(const struct entry *e, struct instance_spec **out)
 {
     return spec_edit(e->pub.spec, clear_silent, e->pub.spec, out, NULL) == 0 ? 0 : ERR_NOMEM;
 }
 
 /* ── evidence ── */
 
-uint64_t silence_limit_ms(const struct instance *i)
+uint64_t silent_limit_ms(const struct instance *i)
 {
     bool is_own_and_kept = i->owner == NULL && spec_has_keeper(i->spec);
     if (!is_own_and_kept || !i->is_silent || i->checks == NULL)
@@ -140,7 +140,7 @@ bool instance_has_only_standbys(const struct instance *i)
     return has_standby;
 }
 
-void silence_note_reply(struct instance *i, uint64_t now_ms)
+void silent_note_reply(struct instance *i, uint64_t now_ms)
 {
     i->checks->is_suspected = false;
     if (i->is_silent && i->checks->replied_ms == 0)
@@ -163,14 +163,14 @@ static bool is_unanswered(const struct instance *i)
 static bool is_silent(const struct instance *i, uint64_t now_ms)
 {
     const struct instance_checks *c = i->checks;
-    if (c->is_overdue || silence_limit_ms(i) <= now_ms)
+    if (c->is_overdue || silent_limit_ms(i) <= now_ms)
         return true;
     /* An adoption stops RENEW_TIMEOUT, because the client may know no other node. That does not explain a dead host. */
     bool is_stopped = c->renew_timeout_ms != 0 && c->renew_by_ms == 0;
     return is_stopped && now_ms >= c->renewed_ms + c->renew_timeout_ms && is_unanswered(i);
 }
 
-void silence_add_evidence(const struct instance *i, uint64_t now_ms, struct evidence *ev)
+void silent_add_evidence(const struct instance *i, uint64_t now_ms, struct evidence *ev)
 {
     const struct entry *e = const_entry_of(i);
     ev->is_suspected = is_suspected(i) && !instance_has_only_standbys(i);
@@ -183,7 +183,7 @@ void silence_add_evidence(const struct instance *i, uint64_t now_ms, struct evid
         ev->replying_ms = (uint32_t)MIN(now_ms - i->checks->replied_ms, UINT32_MAX);
     if (!spec_has_keeper(i->spec) || i->owner != NULL)
         return;
-    ev->is_claimed = hosts_have_rival_claim(service_of(e)->registry, i->spec, silence_renewed_ms(e));
+    ev->is_claimed = hosts_have_rival_claim(service_of(e)->registry, i->spec, silent_renewed_ms(e));
     if (!i->is_silent && strcmp(choose_evidence(i), SILENT_PROBED) == 0) /* The write that adds the probe is late. */
         ev->port.sign = SIGN_PENDING;
 }
@@ -198,14 +198,15 @@ static bool is_supported(const struct instance *i, bool is_blind, uint64_t now_m
     enum grade grade = instance_grade(i);
     if (!is_silent(i, now_ms))
         return false;
-    if (is_blind && grade != GRADE_DOWN && finding_rules[i->finding].is_from_silence)
+    if (is_blind && grade != GRADE_DOWN && finding_rules[i->finding].is_from_silent_client)
         return true;       /* Its names may need it in a moment, when the others count as silent too. */
     if (grade == GRADE_UP) /* Without a check, it only waits for its new grade to be stored. */
         return spec_is_checked_by_server(i->spec, i->service->policy.check);
     return grade == GRADE_DOUBTFUL && instance_would_be_named(i, grade);
 }
 
-/* Returns whether only the overlay has the silence, because etcd is full. That does not keep leases from expiring. */
+/* Returns whether only the overlay knows that the client is silent, because etcd is full. That does not keep leases
+ * from expiring. */
 static bool is_silent_in_overlay(const struct instance *i)
 {
     if (!instance_is_overdue(i) || i->overlaid == STATE_NONE)
@@ -213,7 +214,7 @@ static bool is_silent_in_overlay(const struct instance *i)
     return spec_has_keeper(i->spec);
 }
 
-void silence_review(const struct registry *r, struct entry *e, uint64_t now_ms)
+void silent_review(const struct registry *r, struct entry *e, uint64_t now_ms)
 {
     struct instance *i = &e->pub;
     struct instance_checks *c = i->checks;
@@ -222,14 +223,14 @@ void silence_review(const struct registry *r, struct entry *e, uint64_t now_ms)
     bool is_unstored = !i->is_silent && is_silent_in_overlay(i);
     if (!i->is_silent && !is_unstored)
         return;
-    c->renewed_ms = silence_renewed_ms(e);
+    c->renewed_ms = silent_renewed_ms(e);
     c->blind_ms = MAX(c->blind_ms, r->hosts.blind_ms);
     bool may_be_blind = c->blind_ms == now_ms || is_unstored; /* If not, the overlay takes the instance down. */
-    if (is_supported(i, may_be_blind, now_ms) && now_ms < c->renewed_ms + SILENCE_MAX_S * UINT64_C(1000))
+    if (is_supported(i, may_be_blind, now_ms) && now_ms < c->renewed_ms + SILENT_MAX_S * UINT64_C(1000))
         c->supported_ms = now_ms;
 }
 
-void silence_extend_lease(struct entry *e, uint64_t now_ms, struct effects *out)
+void silent_extend_lease(struct entry *e, uint64_t now_ms, struct effects *out)
 {
     struct instance *i = &e->pub;
     uint64_t old_ms = i->deadline_ms;
