@@ -38,6 +38,10 @@ libcluster_a_SOURCES = \
 	src/cluster/store/cleanup.c \
 	src/cluster/store/epoch.c \
 	src/cluster/store/events.c \
+	src/cluster/store/feed.c \
+	src/cluster/store/feed.h \
+	src/cluster/store/feed_codec.c \
+	src/cluster/store/feed_server.c \
 	src/cluster/store/forget.c \
 	src/cluster/store/format.c \
 	src/cluster/store/freshness.c \
@@ -55,10 +59,6 @@ libcluster_a_SOURCES = \
 	src/cluster/store/proxy.c \
 	src/cluster/store/record.c \
 	src/cluster/store/record.h \
-	src/cluster/store/relay.c \
-	src/cluster/store/relay.h \
-	src/cluster/store/relay_codec.c \
-	src/cluster/store/relay_server.c \
 	src/cluster/store/replica.c \
 	src/cluster/store/replica.h \
 	src/cluster/store/restart.c \

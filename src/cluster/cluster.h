@@ -180,7 +180,7 @@ struct cluster_status {
     uint64_t confirmations, refuted;     /* Counters since startup. */
     char partition[ERR_TEXT_MAX];        /* Names a node or instance that this node alone cannot reach, or is "". */
     const char *leader;                  /* Name of the leader, or NULL if there is none. */
-    const char *relay;                   /* Name of the peer through which this node reads etcd, or NULL. */
+    const char *feeder;                  /* Name of the peer through which this node reads etcd, or NULL. */
     char error[ERR_TEXT_MAX];            /* Current etcd error, or "" if etcd is healthy. */
     char compaction_error[ERR_TEXT_MAX]; /* Why this node, as the leader, cannot compact etcd, or "". */
 };

@@ -97,9 +97,9 @@ static void trace_request(struct lone_node *n, const struct peer_address *to, co
     case PEER_HEARD:
         trace(&n->trace, TOPIC_SEND, "%s: heard %s/%s", to->node, q->service, q->id);
         break;
-    case PEER_FIND_RELAY: /* The simulated clusters cover relays. */
+    case PEER_FIND_FEEDER: /* The simulated clusters cover feeds. */
     case PEER_WATCH:
-        n->relay_serial = q->serial;
+        n->feed_serial = q->serial;
         break;
     default:
         trace(&n->trace, TOPIC_PING, "%s", to->node);

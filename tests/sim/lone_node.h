@@ -54,7 +54,7 @@ struct lone_node {
     size_t n_outstanding;
     size_t n_flushed;                        /* The module has flushed this many of them. */
     struct proxy_request last_probe_request; /* The latest PEER_PROBE or PEER_TAKEOVER; only its numbers are valid. */
-    uint64_t relay_serial;                   /* Of the latest request to a relay, or search for one. */
+    uint64_t feed_serial;                    /* Of the latest request to a feeder, or search for one. */
     int64_t clock_error_ms;                  /* By how much the host's wall clock is ahead. */
     int kv_result;                           /* What the key-value callback returns. */
 

@@ -80,7 +80,7 @@ static void on_reply(struct node *n, const struct effect *x)
         expect(was_absent);
     if (code == 0 && is_lease) {
         expect(x->u.reply.lease_ms == LEASE_MS);
-        m->lease_end_ms[a->id] = m->is_relaying ? m->lease_end_ms[a->id] : m->now_ms + LEASE_MS;
+        m->lease_end_ms[a->id] = m->is_passing_on ? m->lease_end_ms[a->id] : m->now_ms + LEASE_MS;
     }
     if (a->proxied != NULL && a->proxied->is_used && a->proxied->op.ticket == a->ticket) {
         a->proxied->is_answered = true;
@@ -244,9 +244,9 @@ static void complete_op(struct pending *p, enum store_update_kind kind)
     struct store_update update = {
         .kind = kind, .ticket = p->op.ticket, .code = p->code, .text = "so it says", .lease_ms = LEASE_MS};
     p->is_used = false;
-    m->is_relaying = p->op.kind == STORE_PROXY && kind == UPDATE_DONE;
+    m->is_passing_on = p->op.kind == STORE_PROXY && kind == UPDATE_DONE;
     deliver_update(&m->nodes[p->node], &update);
-    m->is_relaying = false;
+    m->is_passing_on = false;
 }
 
 struct tracked_request *track_request(const struct node *n, enum event_type type, unsigned id)
@@ -257,7 +257,7 @@ struct tracked_request *track_request(const struct node *n, enum event_type type
     return a;
 }
 
-/* Forwards a proxied renewal or health report to the lease owner, and relays the reply. */
+/* Forwards a proxied renewal or health report to the lease owner, and passes on the reply. */
 static void run_proxy(struct pending *p)
 {
     struct node *sender = &m->nodes[p->node], *owner = &m->nodes[p->op.owner - sender->others];

@@ -72,7 +72,7 @@ extern struct model {
     struct pending ops[OPS_MAX];
     struct tracked_request requests[REQUESTS_MAX];
     struct instance_spec *specs[IDS][VARIANTS + 1]; /* The last is variant 0 with a silent client. */
-    bool is_relaying; /* Set while a node relays the owner's reply, which must not extend lease_end_ms again. */
+    bool is_passing_on; /* Set while a node passes on the owner's reply, which must not extend lease_end_ms again. */
     uint64_t n_requests, now_ms, step, seed;
     struct rng rng;
 } * m;

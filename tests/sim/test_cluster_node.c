@@ -15,7 +15,7 @@
 #include "base/hash.h"
 #include "base/must.h"
 #include "base/text/ascii.h"
-#include "cluster/store/relay.h"
+#include "cluster/store/feed.h"
 #include "model/registry/setting/setting.h"
 #include "tests/lib/c/heap.h"
 #include "tests/sim/lone_module.h"
@@ -827,11 +827,11 @@ static uint64_t fingerprint(struct names names, const char *check)
 }
 
 /* Returns a response without events, in hexadecimal. */
-static const char *empty_relay_response(void)
+static const char *empty_feed_response(void)
 {
     static char hex[256];
     struct buf encoded = {0};
-    relay_encode(&(struct relay_response){.epoch = lone_node_parse_revision(&node, "0.0")}, &encoded);
+    feed_encode(&(struct feed_response){.epoch = lone_node_parse_revision(&node, "0.0")}, &encoded);
     must(!encoded.failed && 2 * encoded.len < sizeof(hex));
     ascii_to_hex(encoded.data, encoded.len, hex);
     buf_fini(&encoded);
@@ -840,8 +840,8 @@ static const char *empty_relay_response(void)
 
 static void run_from(void)
 {
-    static const char *const kinds[PEER_KINDS] = {"",       "probe",      "takeover", "verdict", "state",   "ping",
-                                                  "failed", "find-relay", "watch",    "range",   "relayed", "heard"};
+    static const char *const kinds[PEER_KINDS] = {"",       "probe",       "takeover", "verdict", "state", "ping",
+                                                  "failed", "find-feeder", "watch",    "range",   "feed",  "heard"};
     struct proxy_request q = {.from = words[1], .service = "", .id = "", .serial = number_option("serial", 0)};
     while (!is_word(2, kinds[q.kind]))
         q.kind++;
@@ -853,9 +853,9 @@ static void run_from(void)
     } else if (q.kind == PEER_FAILED) {
         q.id = words[3];
         q.value = is_word(4, "offline");
-    } else if (q.kind == PEER_RELAYED) {
-        q.id = empty_relay_response();
-        q.serial = number_option("serial", node.relay_serial);
+    } else if (q.kind == PEER_FEED) {
+        q.id = empty_feed_response();
+        q.serial = number_option("serial", node.feed_serial);
     } else if (q.kind == PEER_PING) {
         q.value = number_option("value", 0);
         if (option("clock", NULL) != NULL)
@@ -1011,7 +1011,7 @@ static const struct script_command {
     {"result", run_result, true}, /* result PATTERN STATUS [OUTPUT]: ends the running probes */
     /* from NODE probe|takeover PATH CHECK [index= address=] | verdict STATUS |
      *           state PATH STATUS REVISION [FINDING] |
-     *           failed NODE [offline] | ping [clock=SECONDS-AHEAD | value=] | relayed | heard PATH;
+     *           failed NODE [offline] | ping [clock=SECONDS-AHEAD | value=] | feed | heard PATH;
      * all with [serial= times=] */
     {"from", run_from, true},
 

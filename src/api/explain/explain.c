@@ -473,8 +473,8 @@ static void describe_outage(struct explanation *x)
     const struct node_list *nodes = x->context->nodes;
     if (nodes == NULL || !nodes->lacks_etcd)
         return;
-    if (nodes->relay != NULL)
-        add_sentence(x, "This node cannot use etcd, and receives changes through the node %s.", nodes->relay->name);
+    if (nodes->feeder != NULL)
+        add_sentence(x, "This node cannot use etcd, and receives changes through the node %s.", nodes->feeder->name);
     else
         add_sentence(x, "This node cannot use etcd and has found no peer that can, so its data may be out of date.");
 }

@@ -30,13 +30,13 @@ enum peer_kind {
     PEER_STATE,    /* the owner's `status` of an instance at revision `value` */
     PEER_PING,     /* `value` is the sender's own wall clock in milliseconds, or 0 */
     PEER_FAILED,   /* the node `id` has not replied to the sender's ping; `value` is 1 if its host is silent */
-    /* Reading etcd through a peer (cluster/store/relay.h). Bytes in `id` are in hexadecimal. */
-    PEER_FIND_RELAY, /* requests an empty response from a node that can use etcd */
-    PEER_WATCH,      /* requests the events from the etcd revision `value` on */
-    PEER_RANGE,      /* requests the keys from `id` on, at the etcd revision `value` (0 for the latest) */
-    PEER_RELAYED,    /* the part `id` of the response to the request `serial`, at the offset `value` */
-    PEER_HEARD,      /* the sender has received a renewal of the instance while etcd accepts no writes */
-    PEER_SUSPICION,  /* tells the owner to apply an EVENT_SUSPICION; `value` is 1 to raise it, or 0 to clear it */
+    /* Reading etcd through a peer (cluster/store/feed.h). Bytes in `id` are in hexadecimal. */
+    PEER_FIND_FEEDER, /* requests an empty response from a node that can use etcd */
+    PEER_WATCH,       /* requests the events from the etcd revision `value` on */
+    PEER_RANGE,       /* requests the keys from `id` on, at the etcd revision `value` (0 for the latest) */
+    PEER_FEED,        /* the part `id` of the response to the request `serial`, at the offset `value` */
+    PEER_HEARD,       /* the sender has received a renewal of the instance while etcd accepts no writes */
+    PEER_SUSPICION,   /* tells the owner to apply an EVENT_SUSPICION; `value` is 1 to raise it, or 0 to clear it */
     PEER_KINDS
 };
 

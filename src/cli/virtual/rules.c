@@ -20,7 +20,7 @@
 #define HOST_TEXT_MAX  256
 
 /* Connections from outside are translated only if they come from containers or virtual machines: from a bridge or a
- * veth other than the uplink. The host would otherwise be a relay for its neighbours.
+ * veth other than the uplink. The host would otherwise be a router for its neighbours.
  *
  * A segment that conntrack finds invalid is not translated, so its receiver answers with a reset. The chain `ignore`
  * drops that on its way to an instance that is in use through a virtual address. It lacks the flag ACK, unlike an abort

@@ -52,7 +52,7 @@ static unsigned count_failed_nodes(const struct membership *m)
 
 void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64_t settling_ms)
 {
-    bool has_working_peer = cluster_store_progress(s->deps->store).relay != NULL; /* The clients renew there. */
+    bool has_working_peer = cluster_store_progress(s->deps->store).feeder != NULL; /* The clients renew there. */
     bool is_down = lacks_etcd && !has_working_peer;
     bool is_full = s->deps->ctx->full_ms != 0;
     bool was_listening = s->is_listening;

@@ -51,7 +51,7 @@ static const struct metric rows[] = {
     {"etcd_revision", NULL, "Latest known etcd revision.", AT(revision)},
     {"lag", "rollcall_cluster_lag_revisions", "Number of revisions by which this node trails etcd.", AT(lag)},
     {"etcd_failing", NULL, "Current etcd error, or empty.", AT(error)},
-    {"relay", NULL, "Peer through which this node reads etcd after losing it, or empty.", AT(status.relay)},
+    {"relay", NULL, "Peer through which this node reads etcd after losing it, or empty.", AT(status.feeder)},
     {"etcd_quota", NULL, "Value of [etcd] quota, in bytes.", AT(quota)},
     {"compact_seconds", NULL, "Value of [etcd] compact.", AT(compact_s)},
     {"compaction_failing", NULL, "On the leader, why the latest compaction failed, or empty.", AT(compaction_error)},

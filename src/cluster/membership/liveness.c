@@ -160,9 +160,9 @@ void liveness_begin(struct membership *m, struct replica_progress replica)
         copies_update_feature_level(m);
     m->node_list.lacks_etcd = replica.lacks_etcd;
     m->node_list.is_isolated = replica.lacks_etcd && heartbeat_is_isolated(m);
-    m->node_list.relay = NULL;
-    if (replica.relay != NULL)
-        m->node_list.relay = &replica.relay->owner;
+    m->node_list.feeder = NULL;
+    if (replica.feeder != NULL)
+        m->node_list.feeder = &replica.feeder->owner;
     bool has_etcd = !replica.is_paused && session_fence(m) != 0 && m->ctx->full_ms == 0;
     LIST_FOR_EACH (struct node, n, &m->nodes, link)
         if (update_flags(m, n, has_etcd))

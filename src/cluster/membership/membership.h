@@ -190,7 +190,7 @@ struct replica_progress {
     bool is_delivered; /* The registry has all events that the store has received. */
     uint64_t revision; /* The public revision of the latest of them, or 0 if there is none. */
     bool lacks_etcd;   /* See struct node_list. */
-    const struct node *relay;
+    const struct node *feeder;
 };
 /* Updates which nodes are live, down and listed, and pings those without a session that own instances. After a change,
  * raises the version of the node list, and updates its revision once the registry has caught up. */

@@ -29,7 +29,7 @@
  *     settings.c    recovers the settings after that
  *     events.c      interprets each key change
  *     replica.c     a full read of the prefix at one revision (resync), then a watch from the next revision
- *     relay*.c      the same through a peer, while this node cannot use etcd (relay.h)
+ *     feed*.c      the same through a peer, while this node cannot use etcd (feed.h)
  *     audit.c       verifies the replica against etcd
  *
  *   Ownership:
@@ -53,10 +53,10 @@
 #include "base/fair.h"
 #include "base/buf.h"
 #include "cluster/store/barrier.h"
+#include "cluster/store/feed.h"
 #include "cluster/store/freshness.h"
 #include "cluster/store/keys.h"
 #include "cluster/store/record.h"
-#include "cluster/store/relay.h"
 #include "cluster/store/replica.h"
 #include "cluster/store/settings.h"
 #include "cluster/store/store.h"
@@ -116,7 +116,7 @@ struct cluster_store {
     void *failure_arg;
 
     struct cluster_replica replica;
-    struct relay relay;
+    struct feed feed;
     struct epoch epoch;
     struct etcd_history history;
     struct key_table keys;

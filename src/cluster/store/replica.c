@@ -239,7 +239,7 @@ bool replica_may_read_page(const struct cluster_store *s)
     const struct session_status *session = session_status(s->membership);
     bool is_delivered = list_is_empty(&s->updates.events) && s->updates.delivering == NULL;
     bool has_tried_to_join = session->had_key || session->has_failed;
-    return is_delivered && (has_tried_to_join || s->relay.peer != NULL);
+    return is_delivered && (has_tried_to_join || s->feed.peer != NULL);
 }
 
 void replica_begin(struct cluster_store *s)
@@ -248,7 +248,7 @@ void replica_begin(struct cluster_store *s)
     bool has_key_since_load = session_status(s->membership)->had_key && !replica->had_node_key;
     if (has_key_since_load)
         replica_resync(s, "this process took over the node name and must load the node's instances");
-    if (replica->watcher != NULL || replica->is_pending || s->relay.peer != NULL)
+    if (replica->watcher != NULL || replica->is_pending || s->feed.peer != NULL)
         return;
     if (!context_due_or_schedule(s->ctx, replica->retry.at_ms))
         return;

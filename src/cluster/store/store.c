@@ -22,8 +22,8 @@ struct cluster_store *cluster_store_new(struct cluster_context *ctx, struct memb
     s->failure_arg = arg;
     s->replica.needs_resync = true;
     list_init(&s->proxied);
-    list_init(&s->relay.clients);
-    buf_init(&s->relay.response, RELAY_RESPONSE_MAX);
+    list_init(&s->feed.clients);
+    buf_init(&s->feed.response, FEED_RESPONSE_MAX);
     updates_init(&s->updates);
     freshness_init(s);
     writes_init(&s->writes);
@@ -43,8 +43,8 @@ void cluster_store_free(struct cluster_store *s)
     if (s == NULL)
         return;
     replica_end_watch(s);
-    relay_server_free(s);
-    buf_fini(&s->relay.response);
+    feed_server_free(s);
+    buf_fini(&s->feed.response);
     updates_free(&s->updates);
     writes_free(&s->writes);
     items_free(&s->proxied);
@@ -60,10 +60,10 @@ void cluster_store_free(struct cluster_store *s)
 void cluster_store_begin(struct cluster_store *s)
 {
     writes_expire(s);
-    relay_begin(s);
+    feed_begin(s);
     replica_begin(s);
     freshness_begin(s);
-    relay_server_begin(s);
+    feed_server_begin(s);
 }
 
 void cluster_store_reread_blocks(struct cluster_store *s)
@@ -76,10 +76,10 @@ void cluster_store_reread_blocks(struct cluster_store *s)
 
 bool cluster_store_receive(struct cluster_store *s, const struct node *from, const struct proxy_request *q)
 {
-    if (q->kind == PEER_RELAYED)
-        relay_receive(s, from, q);
-    else if (q->kind == PEER_FIND_RELAY || q->kind == PEER_WATCH || q->kind == PEER_RANGE)
-        relay_serve(s, from, q);
+    if (q->kind == PEER_FEED)
+        feed_receive(s, from, q);
+    else if (q->kind == PEER_FIND_FEEDER || q->kind == PEER_WATCH || q->kind == PEER_RANGE)
+        feed_serve(s, from, q);
     else
         return false;
     return true;
@@ -252,8 +252,8 @@ struct replica_progress cluster_store_progress(const struct cluster_store *s)
     return (struct replica_progress){.is_ready = s->freshness.is_ready,
                                      .is_paused = s->freshness.is_paused,
                                      .is_delivered = updates_delivered(s) == s->replica.received,
-                                     .lacks_etcd = relay_is_needed(s),
-                                     .relay = s->relay.peer,
+                                     .lacks_etcd = feed_is_needed(s),
+                                     .feeder = s->feed.peer,
                                      .revision = received_revision(&s->interface)};
 }
 
@@ -267,8 +267,8 @@ void cluster_store_status(const struct cluster_store *s, struct cluster_status *
         out->applied_revision = epoch_public_revision(s, updates_delivered(s), TXN_POSITIONS - 1);
     out->etcd_revision = MAX(s->freshness.etcd_revision, s->replica.received);
     out->lag = MAX(s->freshness.last_write - s->replica.received, 0);
-    if (s->relay.peer != NULL)
-        out->relay = s->relay.peer->name;
+    if (s->feed.peer != NULL)
+        out->feeder = s->feed.peer->name;
     out->counts = s->counts;
     if (leader_node(s->membership) == membership_self(s->membership))
         strcpy(out->compaction_error, s->compaction_error);

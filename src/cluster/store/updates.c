@@ -145,7 +145,7 @@ int updates_add(struct cluster_store *s, const char *path, const struct store_re
     i->record.revision = epoch_public_revision(s, revision, position);
     i->update.revision = i->record.revision;
     i->record.has_failed_since = report_saved_failure(s, path, &i->record);
-    i->record.is_relayed = s->relay.peer != NULL;
+    i->record.is_from_feed = s->feed.peer != NULL;
     i->revision = revision;
     /* A resync arrives in key order, so its revision counts as delivered only after all of its keys. */
     if (s->replica.needs_resync)

@@ -81,13 +81,13 @@ struct node_list {
     bool (*report)(const struct node_list *list, const struct owner *node, struct node_report *out);
     /* Rewrites this node's key. self->reads_consul changes once etcd has delivered it, as on the other nodes. */
     void (*set_reads_consul)(const struct node_list *list, bool reads_consul);
-    uint64_t version;          /* Increases when the address or a flag of a node changes. */
-    uint64_t revision;         /* The revision at which that last happened. */
-    bool is_one_host;          /* This node's address is 127.0.0.1 or ::1, so all nodes share its loopback interface. */
-    bool lacks_etcd;           /* This node has lost etcd. */
-    bool is_isolated;          /* It has also lost its peers. */
-    const struct owner *relay; /* The peer through which it still receives changes, or NULL. */
-    uint32_t feature_level;    /* The lowest of all nodes. Until the initial load, a snapshot's or the oldest. */
+    uint64_t version;  /* Increases when the address or a flag of a node changes. */
+    uint64_t revision; /* The revision at which that last happened. */
+    bool is_one_host;  /* This node's address is 127.0.0.1 or ::1, so all nodes share its loopback interface. */
+    bool lacks_etcd;   /* This node has lost etcd. */
+    bool is_isolated;  /* It has also lost its peers. */
+    const struct owner *feeder; /* The peer through which it still receives changes, or NULL. */
+    uint32_t feature_level;     /* The lowest of all nodes. Until the initial load, a snapshot's or the oldest. */
 };
 
 /* Returns the common feature level. `nodes` is NULL on a standalone server. */
@@ -191,7 +191,7 @@ struct store_record {
     uint8_t reason;        /* For a deletion: its cause, as an enum change_kind. */
     bool has_passed;       /* The value of instance->has_passed on the writing node. */
     bool has_failed_since; /* The overlay overrides `state` with STATE_CRITICAL. */
-    bool is_relayed;       /* A peer has passed it on, so it is recent even if this node is paused. */
+    bool is_from_feed;     /* A peer has passed it on, so it is recent even if this node is paused. */
     const struct actor *actor;
     const char *health_reason; /* Check failure reported by the owning node, or NULL. */
 };

@@ -2,7 +2,7 @@
  *
  * A query goes to the best upstream, and after that upstream's retransmission timeout to the next. Each round over the
  * upstreams doubles the timeout, until `tries` attempts are used or the deadline passes. SERVFAIL, REFUSED, FORMERR and
- * NOTIMP cause an immediate retry on the next upstream, if any; the last response is relayed.
+ * NOTIMP cause an immediate retry on the next upstream, if any; the last response is passed on.
  *
  * On an ordered route, the first upstream is preferred and the later ones are spares. A spare may not know internal
  * names, so its negative response is held back while a preferred upstream can still respond.
@@ -574,7 +574,7 @@ static void handle_usable(struct forward *f, struct forward_inflight *inflight, 
 }
 
 /* Handles an error response, such as SERVFAIL, from `server`. Waits for another attempt or retries if it can. Otherwise
- * ends the query with a stale or held response, or else relays the error, which is cached as a failure if it has no
+ * ends the query with a stale or held response, or else passes on the error, which is cached as a failure if it has no
  * answer records. */
 static void handle_error(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
                          size_t len, uint64_t now_ms)

@@ -1,4 +1,4 @@
-/* Reads and writes the forwarder's packets. The RDATA of a response is relayed for the client to validate. */
+/* Reads and writes the forwarder's packets. The RDATA of a response is passed on for the client to validate. */
 #include "nameserver/forward/wire.h"
 
 #include <string.h>

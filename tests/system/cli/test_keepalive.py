@@ -144,12 +144,12 @@ def test_watch_from_a_revision(server):
 def test_watch_resumes_after_reconnecting(server):
     s = server()
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", 0)
-    relay = TcpProxy((s.registry_host, s.registry_port))
-    with relay, CliProcess(s, "watch", "--json", registry=relay.address) as cli:
+    proxy = TcpProxy((s.registry_host, s.registry_port))
+    with proxy, CliProcess(s, "watch", "--json", registry=proxy.address) as cli:
         cli.wait_line("present")
         s.call("REGISTER", "web", "10.0.0.2", 80, "TTL", 0)
         cli.wait_line("registered")
-        relay.cut()
+        proxy.cut()
         cli.wait_error("reconnecting")
         s.call("REGISTER", "web", "10.0.0.3", 80, "TTL", 0)
         cli.wait_line("registered", count=2)

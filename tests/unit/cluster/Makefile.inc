@@ -1,10 +1,10 @@
 unit_tests += \
 	tests/unit/cluster/test_faults \
+	tests/unit/cluster/test_feed_codec \
 	tests/unit/cluster/test_fields \
 	tests/unit/cluster/test_memory \
 	tests/unit/cluster/test_peers \
 	tests/unit/cluster/test_record \
-	tests/unit/cluster/test_relay_codec \
 	tests/unit/cluster/test_store
 
 cluster_fixture = tests/unit/cluster/cluster_fixture.c tests/unit/cluster/cluster_fixture.h \

@@ -138,7 +138,7 @@ static void status(struct etcd *e, size_t endpoint, uint32_t timeout_ms, etcd_st
     heap_resume();
 }
 
-/* ── Watches: each wraps a watcher of the simulated etcd and relays its events to the node ── */
+/* ── Watches: each wraps a watcher of the simulated etcd and passes on its events to the node ── */
 
 struct etcd_watcher {
     struct etcd_watch_handler handler;

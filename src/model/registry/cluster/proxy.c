@@ -1,5 +1,5 @@
 /* Request handling in a cluster. A renewal that arrives at a node other than the lease owner is proxied to the owner
- * (STORE_PROXY), whose reply is relayed to the client. Other requests are ordinary writes.
+ * (STORE_PROXY), whose reply is passed on to the client. Other requests are ordinary writes.
  *
  * A request is restarted against the current state, up to TRIES_MAX times, in these cases:
  * - The owner is unreachable. This node rewrites the instance, and takes ownership unless that would disturb checks.
@@ -251,8 +251,8 @@ static void reply_for_owner(struct registry *r, struct op *op, uint32_t lease_ms
     }
 }
 
-/* Relays the lease owner's reply to the client of a proxied request, and returns false. If the owner is unreachable or
- * lacks the lease, it notes that in `op` instead, and returns true: the request must be restarted. */
+/* Passes on the lease owner's reply to the client of a proxied request, and returns false. If the owner is unreachable
+ * or lacks the lease, it notes that in `op` instead, and returns true: the request must be restarted. */
 static bool handle_owner_reply(struct registry *r, struct op *op, const struct store_update *update,
                                struct effects *out)
 {

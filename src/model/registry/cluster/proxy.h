@@ -9,7 +9,7 @@
  * another node's instance is proxied to that node, or takes the instance over. OP_ADOPT and OP_STRAND handle an
  * instance whose node has left. */
 int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out) MUST_CHECK;
-/* Handles the cluster store's result for an operation: relays the lease owner's reply, replies with an error, notes
+/* Handles the cluster store's result for an operation: passes on the lease owner's reply, replies with an error, notes
  * that the replica has caught up, or applies the committed write. Returns true if the caller must restart the
  * operation, and false if it is finished. */
 bool proxy_op_complete(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,

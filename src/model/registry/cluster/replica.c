@@ -251,7 +251,7 @@ static bool outlasts_write(const struct registry *r, const struct instance *i, c
         return rec->owner == NULL && is_repeated;
     if (is_repeated)
         return true;
-    bool was_missed = r->is_paused && !rec->is_relayed;
+    bool was_missed = r->is_paused && !rec->is_from_feed;
     return was_missed && rec->state != i->state && is_state_probed(i);
 }
 

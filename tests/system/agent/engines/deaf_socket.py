@@ -7,7 +7,7 @@ import socketserver
 import threading
 
 
-class Relay(socketserver.BaseRequestHandler):
+class Proxy(socketserver.BaseRequestHandler):
     def handle(self):
         with socket.socket(socket.AF_UNIX) as engine, contextlib.suppress(ConnectionError):
             engine.connect(self.server.engine_path)
@@ -30,7 +30,7 @@ class DeafSocket(socketserver.ThreadingUnixStreamServer):
     daemon_threads = True
 
     def __init__(self, path, engine_path):
-        super().__init__(str(path), Relay)
+        super().__init__(str(path), Proxy)
         self.engine_path = str(engine_path)
         threading.Thread(target=self.serve_forever).start()
 

@@ -156,7 +156,7 @@ def test_output_file_makes_the_command_repeatable(server, tmp_path):
     assert path.read_text() == first and is_valid(s, first.strip())
 
 
-def relay_and_lose_a_reply(listener, target):
+def proxy_and_lose_a_reply(listener, target):
     """Passes connections on, one at a time, and ends the first that creates a token before its reply."""
     has_lost = False
     while True:
@@ -175,12 +175,12 @@ def relay_and_lose_a_reply(listener, target):
 
 def test_first_token_survives_a_lost_reply(server, tmp_path):
     s = server()
-    with socket.create_server(s.path("relay"), family=socket.AF_UNIX) as listener:
+    with socket.create_server(s.path("proxy"), family=socket.AF_UNIX) as listener:
         listener.settimeout(TIMEOUT_S)
-        relay = threading.Thread(target=relay_and_lose_a_reply, args=(listener, s.unix_path))
-        relay.start()
-        done = s.cli("-s", s.path("relay"), "token", "create", "boss", "admin", "--yes")
-        relay.join()
+        proxy = threading.Thread(target=proxy_and_lose_a_reply, args=(listener, s.unix_path))
+        proxy.start()
+        done = s.cli("-s", s.path("proxy"), "token", "create", "boss", "admin", "--yes")
+        proxy.join()
     assert is_valid(s, done.stdout.strip())
 
 

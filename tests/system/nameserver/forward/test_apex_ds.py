@@ -50,7 +50,7 @@ def is_local(response, domain=DOMAIN):
     return response.rcode() == dns.rcode.NOERROR and response.flags & dns.flags.AA and owners == [(domain + ".", "SOA")]
 
 
-def test_only_the_records_of_the_parent_are_relayed(server):
+def test_only_the_records_of_the_parent_are_passed_on(server):
     with Upstream(signed) as upstream:
         s = start(server, upstream)
         for transport in dns.query.udp, dns.query.udp, dns.query.tcp:  # The second response is cached.
@@ -59,7 +59,7 @@ def test_only_the_records_of_the_parent_are_relayed(server):
             assert response.flags & dns.flags.AD
 
 
-def test_proof_of_an_unsigned_delegation_is_relayed(server):
+def test_proof_of_an_unsigned_delegation_is_passed_on(server):
     with Upstream(unsigned) as upstream:
         assert [dns.rdatatype.to_text(r.rdtype) for r in ask(start(server, upstream)).authority] == ["SOA", "NSEC"]
 

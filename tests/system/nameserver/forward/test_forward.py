@@ -38,7 +38,7 @@ def forwarding(server, *upstreams, **options):
 
 
 @pytest.mark.parametrize("tcp", [False, True], ids=["udp", "tcp"])
-def test_upstream_response_is_relayed(server, tcp):
+def test_upstream_response_is_passed_on(server, tcp):
     def everything(query):
         answer = found(query)
         answer.flags |= dns.flags.AD

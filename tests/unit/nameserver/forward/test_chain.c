@@ -98,7 +98,7 @@ static void delegated_server_is_trusted_for_its_zone(void **state)
     assert_string_equal(chain_of(route, "z", "a.z A", "NOERROR"), "a.z. 0");
 }
 
-static void expect_relayed(const char *query, const char *from_upstream, const char *to_client)
+static void expect_passed_on(const char *query, const char *from_upstream, const char *to_client)
 {
     upstreams_script(&u, 'a', query, from_upstream);
     u.o.timeout_ms++; /* Flushes the cache. */
@@ -110,17 +110,17 @@ static void expect_relayed(const char *query, const char *from_upstream, const c
 static void upstream_cannot_supply_records_of_a_local_name(void **state)
 {
     setup();
-    expect_relayed("x MX", "NOERROR | x MX 1 m.service.lan | x NS ns | m.service.lan A 6.6.6.6, ns A 10.0.0.1",
-                   "NOERROR rd ra | x MX 1 m.service.lan | x NS ns | ns A 10.0.0.1");
-    expect_relayed("x MX do", "NOERROR do ede=1 | x MX 1 m | | m A 10.0.0.1, M.Service.lan A 6.6.6.6",
-                   "NOERROR rd ra do ede=1 | x MX 1 m | | m A 10.0.0.1");
-    expect_relayed("x MX", "NOERROR | | | m.service.lan A 6.6.6.6", "NOERROR rd ra");
-    expect_relayed("x MX opt", "NOERROR opt | x MX 1 m | | m A 10.0.0.1",
-                   "NOERROR rd ra opt | x MX 1 m | | m A 10.0.0.1");
-    expect_relayed("x A", "NOERROR | x A 10.0.0.1, m.service.lan A 6.6.6.6", "NOERROR rd ra | x A 10.0.0.1");
-    expect_relayed("x A", "NXDOMAIN | | service.lan NS ns, . SOA", "NXDOMAIN rd ra | | . SOA");
-    expect_relayed("x A nord", "NOERROR | m.service.lan A 6.6.6.6, x CNAME m.service.lan",
-                   "NOERROR ra | x CNAME m.service.lan");
+    expect_passed_on("x MX", "NOERROR | x MX 1 m.service.lan | x NS ns | m.service.lan A 6.6.6.6, ns A 10.0.0.1",
+                     "NOERROR rd ra | x MX 1 m.service.lan | x NS ns | ns A 10.0.0.1");
+    expect_passed_on("x MX do", "NOERROR do ede=1 | x MX 1 m | | m A 10.0.0.1, M.Service.lan A 6.6.6.6",
+                     "NOERROR rd ra do ede=1 | x MX 1 m | | m A 10.0.0.1");
+    expect_passed_on("x MX", "NOERROR | | | m.service.lan A 6.6.6.6", "NOERROR rd ra");
+    expect_passed_on("x MX opt", "NOERROR opt | x MX 1 m | | m A 10.0.0.1",
+                     "NOERROR rd ra opt | x MX 1 m | | m A 10.0.0.1");
+    expect_passed_on("x A", "NOERROR | x A 10.0.0.1, m.service.lan A 6.6.6.6", "NOERROR rd ra | x A 10.0.0.1");
+    expect_passed_on("x A", "NXDOMAIN | | service.lan NS ns, . SOA", "NXDOMAIN rd ra | | . SOA");
+    expect_passed_on("x A nord", "NOERROR | m.service.lan A 6.6.6.6, x CNAME m.service.lan",
+                     "NOERROR ra | x CNAME m.service.lan");
     assert_true(upstreams_resolve(&u, "x A nord", 0)); /* The CNAME is cached, although no SOA follows it. */
     upstreams_expect_response(&u, "NOERROR ra | x CNAME m.service.lan");
 }
@@ -129,8 +129,8 @@ static void upstream_cannot_supply_records_of_a_remote_cluster(void **state)
 {
     setup();
     upstreams_route(&u, "dc2.service.lan", "b")->is_cluster = true;
-    expect_relayed("x A", "NOERROR | x CNAME m.dc2.service.lan, m.dc2.service.lan A 6.6.6.6",
-                   "NOERROR rd ra | x CNAME m.dc2.service.lan");
+    expect_passed_on("x A", "NOERROR | x CNAME m.dc2.service.lan, m.dc2.service.lan A 6.6.6.6",
+                     "NOERROR rd ra | x CNAME m.dc2.service.lan");
 }
 
 static void cnames_are_followed_in_any_order(void **state)
@@ -154,48 +154,48 @@ static void expect_unreadable_record(const char *query, const char *from_upstrea
     upstreams_expect_response(&u, to_client);
 }
 
-static void unreadable_records_are_not_relayed(void **state)
+static void unreadable_records_are_not_passed_on(void **state)
 {
     setup();
     expect_unreadable_record("x A", "NOERROR | x A 1.120.0.0", "SERVFAIL rd ra");
     expect_unreadable_record("y A", "NOERROR tc | y A 1.120.0.0", "NOERROR tc rd ra");
 }
 
-static void relayed_ttls_are_limited(void **state)
+static void forwarded_ttls_are_limited(void **state)
 {
     setup();
-    expect_relayed("x A do", "NOERROR do | x 86401 A 10.0.0.1, x 86399 A 10.0.0.2 | x 2147483647 NS ns",
-                   "NOERROR rd ra do | x 86400 A 10.0.0.1, x 86399 A 10.0.0.2 | x 86400 NS ns");
-    expect_relayed("x A", "NOERROR | x 2147483648 A 10.0.0.1", "NOERROR rd ra | x 0 A 10.0.0.1");
-    expect_relayed("x A", "NXDOMAIN | | . 9999 SOA", "NXDOMAIN rd ra | | . SOA");
-    expect_relayed("x SOA", "NOERROR | x 9999 SOA", "NOERROR rd ra | x 9999 SOA");
+    expect_passed_on("x A do", "NOERROR do | x 86401 A 10.0.0.1, x 86399 A 10.0.0.2 | x 2147483647 NS ns",
+                     "NOERROR rd ra do | x 86400 A 10.0.0.1, x 86399 A 10.0.0.2 | x 86400 NS ns");
+    expect_passed_on("x A", "NOERROR | x 2147483648 A 10.0.0.1", "NOERROR rd ra | x 0 A 10.0.0.1");
+    expect_passed_on("x A", "NXDOMAIN | | . 9999 SOA", "NXDOMAIN rd ra | | . SOA");
+    expect_passed_on("x SOA", "NOERROR | x 9999 SOA", "NOERROR rd ra | x 9999 SOA");
 }
 
 static void ancestor_of_a_local_domain_is_never_denied(void **state)
 {
     setup();
-    expect_relayed("lan A", "NXDOMAIN ad | | . SOA", "NOERROR rd ra | | . SOA");
+    expect_passed_on("lan A", "NXDOMAIN ad | | . SOA", "NOERROR rd ra | | . SOA");
     assert_true(upstreams_resolve(&u, "lan A", 0));
     upstreams_expect_response(&u, "NOERROR rd ra | | . SOA");
-    expect_relayed("other.lan A", "NXDOMAIN ad | | . SOA", "NXDOMAIN rd ra ad | | . SOA");
-    expect_relayed("lan A", "NXDOMAIN | lan CNAME x", "NXDOMAIN rd ra | lan CNAME x");
-    expect_relayed("lan A", "REFUSED", "REFUSED rd ra");
+    expect_passed_on("other.lan A", "NXDOMAIN ad | | . SOA", "NXDOMAIN rd ra ad | | . SOA");
+    expect_passed_on("lan A", "NXDOMAIN | lan CNAME x", "NXDOMAIN rd ra | lan CNAME x");
+    expect_passed_on("lan A", "REFUSED", "REFUSED rd ra");
 }
 
 static void validating_client_receives_a_signed_denial_unchanged(void **state)
 {
     setup();
-    expect_relayed("lan A cd", "NXDOMAIN | | . SOA, l NSEC m", "NXDOMAIN rd ra cd | | . SOA, l NSEC m");
-    expect_relayed("lan A cd", "NXDOMAIN | | . SOA", "NOERROR rd ra cd | | . SOA");
-    expect_relayed("lan MX", "NXDOMAIN | | . SOA, l NSEC m", "NOERROR rd ra | | . SOA, l NSEC m");
+    expect_passed_on("lan A cd", "NXDOMAIN | | . SOA, l NSEC m", "NXDOMAIN rd ra cd | | . SOA, l NSEC m");
+    expect_passed_on("lan A cd", "NXDOMAIN | | . SOA", "NOERROR rd ra cd | | . SOA");
+    expect_passed_on("lan MX", "NXDOMAIN | | . SOA, l NSEC m", "NOERROR rd ra | | . SOA, l NSEC m");
 }
 
 static void upstream_cannot_supply_records_of_a_live_domain(void **state)
 {
     setup();
     upstreams_route(&u, "sd", "b")->is_live = true;
-    expect_relayed("x MX", "NOERROR | x MX 1 m.sd | | m.sd A 6.6.6.6, m.corp A 10.0.0.1",
-                   "NOERROR rd ra | x MX 1 m.sd | | m.corp A 10.0.0.1");
+    expect_passed_on("x MX", "NOERROR | x MX 1 m.sd | | m.sd A 6.6.6.6, m.corp A 10.0.0.1",
+                     "NOERROR rd ra | x MX 1 m.sd | | m.corp A 10.0.0.1");
 }
 
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
@@ -209,8 +209,8 @@ int main(void)
         TEST(upstream_cannot_supply_records_of_a_local_name),
         TEST(upstream_cannot_supply_records_of_a_remote_cluster),
         TEST(cnames_are_followed_in_any_order),
-        TEST(unreadable_records_are_not_relayed),
-        TEST(relayed_ttls_are_limited),
+        TEST(unreadable_records_are_not_passed_on),
+        TEST(forwarded_ttls_are_limited),
         TEST(ancestor_of_a_local_domain_is_never_denied),
         TEST(validating_client_receives_a_signed_denial_unchanged),
         TEST(upstream_cannot_supply_records_of_a_live_domain),

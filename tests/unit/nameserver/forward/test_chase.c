@@ -118,7 +118,7 @@ static void failed_step_fails_the_chase_with_its_reason(void **state)
     upstreams_expect_response(&u, "SERVFAIL rd ra opt ede=18");
 }
 
-static void local_error_is_relayed(void **state)
+static void local_error_is_passed_on(void **state)
 {
     setup();
     upstreams_script(&u, LOCAL, "db.lan A", "FORMERR");
@@ -685,7 +685,7 @@ int main(void)
         TEST(nothing_is_followed_without_recursion),
         TEST(cname_loop_fails_after_twelve_restarts),
         TEST(failed_step_fails_the_chase_with_its_reason),
-        TEST(local_error_is_relayed),
+        TEST(local_error_is_passed_on),
         TEST(step_is_repeated_once_without_edns),
         TEST(timeout_covers_the_whole_chase),
         TEST(chain_is_limited_in_size),

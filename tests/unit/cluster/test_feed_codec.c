@@ -1,4 +1,4 @@
-/* The format of the responses that a relay sends. */
+/* The format of the responses that a feeder sends. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +8,7 @@
 #include <stdlib.h>
 
 #include "base/text/ascii.h"
-#include "cluster/store/relay.h"
+#include "cluster/store/feed.h"
 
 static void encode_sample(struct buf *out)
 {
@@ -16,22 +16,22 @@ static void encode_sample(struct buf *out)
         {.kv = {.key = "a\0b", .key_len = 3, .value = "v", .value_len = 1, .mod_revision = INT64_MAX, .lease = -7}},
         {.is_delete = true, .kv = {.key = "c", .key_len = 1, .mod_revision = 9}},
     };
-    const struct relay_response r = {
+    const struct feed_response r = {
         .epoch = UINT64_MAX, .header = {.cluster = 3, .revision = 9}, .has_more = true, .events = events, .n = 2};
     buf_init(out, 0);
-    relay_encode(&r, out);
+    feed_encode(&r, out);
 }
 
 static void a_response_survives_encoding(void **state)
 {
     struct buf sent;
     struct buf received = {0};
-    struct relay_response r;
+    struct feed_response r;
     char hex[512];
     encode_sample(&sent);
     ascii_to_hex(sent.data, sent.len, hex);
-    relay_from_hex(hex, &received);
-    assert_int_equal(relay_decode(received.data, received.len, &r), 0);
+    feed_from_hex(hex, &received);
+    assert_int_equal(feed_decode(received.data, received.len, &r), 0);
     assert_true(r.epoch == UINT64_MAX && r.header.cluster == 3 && r.header.revision == 9);
     assert_true(r.has_more && !r.is_unavailable && r.n == 2);
     assert_memory_equal(r.events[0].kv.key, "a\0b", 3);
@@ -45,12 +45,12 @@ static void a_response_survives_encoding(void **state)
 static void a_damaged_response_stays_within_its_buffer(void **state)
 {
     struct buf sent;
-    struct relay_response r;
+    struct feed_response r;
     encode_sample(&sent);
     for (size_t at = 0; at < sent.len; at++) {
-        assert_int_equal(relay_decode(sent.data, at, &r), ERR_MORE);
+        assert_int_equal(feed_decode(sent.data, at, &r), ERR_MORE);
         sent.data[at] ^= 0xff;
-        if (relay_decode(sent.data, sent.len, &r) == 0) {
+        if (feed_decode(sent.data, sent.len, &r) == 0) {
             assert_int_equal(r.n, 2);
             assert_true(r.events[0].kv.key_len == 3 && r.events[1].kv.value_len == 0);
             free(r.events);
@@ -65,7 +65,7 @@ static void invalid_digits_are_rejected(void **state)
     static const char *const texts[] = {"0", "abc", "0g"};
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
         struct buf out = {0};
-        relay_from_hex(texts[i], &out);
+        feed_from_hex(texts[i], &out);
         assert_true(out.failed);
         buf_fini(&out);
     }

@@ -1,8 +1,8 @@
-/* The format of a relayed response. Integers are big-endian, and the figures are sizes in bytes.
+/* The format of a feeder's response. Integers are big-endian, and the figures are sizes in bytes.
  *
  *     response   length 4, epoch 8, etcd cluster 8, etcd revision 8, is_unavailable 1, has_more 1, count 4, events
  *     event      is_delete 1, create revision 8, mod revision 8, lease 8, length 4, key, length 4, value */
-#include "cluster/store/relay.h"
+#include "cluster/store/feed.h"
 
 #include <stdlib.h>
 
@@ -32,7 +32,7 @@ static void put_string(struct buf *out, const char *text, size_t len)
         buf_append(out, text, len);
 }
 
-void relay_encode(const struct relay_response *r, struct buf *out)
+void feed_encode(const struct feed_response *r, struct buf *out)
 {
     put32(out, 0); /* The length, which is known at the end. */
     put64(out, r->epoch);
@@ -72,12 +72,12 @@ static void take_event(struct wire_reader *in, struct etcd_event *out)
     out->kv.value = (const char *)wire_take(in, out->kv.value_len);
 }
 
-int relay_decode(const uint8_t *data, size_t len, struct relay_response *out)
+int feed_decode(const uint8_t *data, size_t len, struct feed_response *out)
 {
     if (len < LENGTH_SIZE || len < wire_get32(data))
         return ERR_MORE;
     struct wire_reader in = wire_reader(data + LENGTH_SIZE, len - LENGTH_SIZE);
-    *out = (struct relay_response){0};
+    *out = (struct feed_response){0};
     out->epoch = take64(&in);
     out->header.cluster = take64(&in);
     out->header.revision = (int64_t)take64(&in);
@@ -98,7 +98,7 @@ int relay_decode(const uint8_t *data, size_t len, struct relay_response *out)
     return 0;
 }
 
-void relay_from_hex(const char *hex, struct buf *out)
+void feed_from_hex(const char *hex, struct buf *out)
 {
     for (const char *at = hex; *at != '\0'; at += 2) {
         int byte = ascii_hex_byte(at);

@@ -11,10 +11,10 @@
 #include "base/text/ascii.h"
 #include "cluster/membership/messages.h"
 
-#define SEARCH_MS   2000                      /* Interval between the attempts to find a peer. */
-#define RESPONSE_MS (RELAY_WAIT_MS + CALL_MS) /* A peer that takes longer to respond is given up. */
+#define SEARCH_MS   2000                     /* Interval between the attempts to find a peer. */
+#define RESPONSE_MS (FEED_WAIT_MS + CALL_MS) /* A peer that takes longer to respond is given up. */
 
-bool relay_is_needed(const struct cluster_store *s)
+bool feed_is_needed(const struct cluster_store *s)
 {
     bool is_known_to_peers = membership_self(s->membership)->token != NULL;
     if (!is_known_to_peers || session_status(s->membership)->has_left || s->replica.format == FORMAT_REFUSED)
@@ -23,23 +23,23 @@ bool relay_is_needed(const struct cluster_store *s)
 }
 
 /* Returns a new request, which replaces the previous one. */
-static struct proxy_request new_request(struct relay *relay, enum peer_kind kind)
+static struct proxy_request new_request(struct feed *feed, enum peer_kind kind)
 {
-    relay->pending = kind;
-    relay->serial++;
-    buf_reset(&relay->response);
-    return (struct proxy_request){.kind = kind, .service = "", .id = "", .serial = relay->serial};
+    feed->pending = kind;
+    feed->serial++;
+    buf_reset(&feed->response);
+    return (struct proxy_request){.kind = kind, .service = "", .id = "", .serial = feed->serial};
 }
 
 /* Stops using the peer, if there is one, and ignores any further response. */
 static void stop(struct cluster_store *s, const char *reason)
 {
-    struct relay *relay = &s->relay;
-    if (relay->peer != NULL)
-        context_log(s->ctx, LOG_LEVEL_INFO, "relay_ended", relay->peer->name, reason);
-    relay->peer = NULL;
-    relay->pending = PEER_LEASE;
-    buf_fini(&relay->response);
+    struct feed *feed = &s->feed;
+    if (feed->peer != NULL)
+        context_log(s->ctx, LOG_LEVEL_INFO, "relay_ended", feed->peer->name, reason);
+    feed->peer = NULL;
+    feed->pending = PEER_LEASE;
+    buf_fini(&feed->response);
 }
 
 /* Asks the peer for the next events or the next page, once the registry has received the previous ones. */
@@ -53,52 +53,52 @@ static void send_request(struct cluster_store *s)
     if (replica->needs_resync) {
         if (!context_due_or_schedule(s->ctx, replica->retry.at_ms))
             return;
-        q = new_request(&s->relay, PEER_RANGE);
+        q = new_request(&s->feed, PEER_RANGE);
         q.value = (uint64_t)replica->resync_revision;
         if (replica->resync_revision != 0) {
             ascii_to_hex(replica->next, replica->next_len, first_key);
             q.id = first_key;
         }
     } else {
-        q = new_request(&s->relay, PEER_WATCH);
+        q = new_request(&s->feed, PEER_WATCH);
         q.value = (uint64_t)replica->received + 1;
     }
-    s->relay.due_ms = context_schedule_in(s->ctx, RESPONSE_MS);
-    message_send(s->membership, s->relay.peer, q);
+    s->feed.due_ms = context_schedule_in(s->ctx, RESPONSE_MS);
+    message_send(s->membership, s->feed.peer, q);
 }
 
-void relay_begin(struct cluster_store *s)
+void feed_begin(struct cluster_store *s)
 {
-    struct relay *relay = &s->relay;
-    if (!relay_is_needed(s)) {
+    struct feed *feed = &s->feed;
+    if (!feed_is_needed(s)) {
         stop(s, "this node no longer needs it");
         return;
     }
-    if (relay->peer != NULL && relay->pending == PEER_LEASE) {
+    if (feed->peer != NULL && feed->pending == PEER_LEASE) {
         send_request(s);
         return;
     }
     /* In a rolling restart, the peer's new token must be read before the other peers have new ones too. */
-    bool has_peer_failed = relay->peer != NULL && relay->peer->heartbeat.has_failed;
-    if (!has_peer_failed && !context_due_or_schedule(s->ctx, relay->due_ms))
+    bool has_peer_failed = feed->peer != NULL && feed->peer->heartbeat.has_failed;
+    if (!has_peer_failed && !context_due_or_schedule(s->ctx, feed->due_ms))
         return;
     stop(s, "it has stopped responding, or cannot use etcd either");
-    relay->due_ms = context_schedule_in(s->ctx, SEARCH_MS);
-    message_send_to_witnesses(s->membership, new_request(relay, PEER_FIND_RELAY));
+    feed->due_ms = context_schedule_in(s->ctx, SEARCH_MS);
+    message_send_to_witnesses(s->membership, new_request(feed, PEER_FIND_FEEDER));
 }
 
 /* ── responses ── */
 
 static void start(struct cluster_store *s, const struct node *peer)
 {
-    s->relay.peer = peer;
+    s->feed.peer = peer;
     replica_end_watch(s);
     retry_reset(&s->replica.retry);
     context_log(s->ctx, LOG_LEVEL_INFO, "relay_started", peer->name, "DNS follows the changes that this peer reads");
 }
 
 /* A current peer has verified that etcd was not restored within its epoch, which replaces the check of history.c. */
-static void apply_events(struct cluster_store *s, const struct relay_response *r)
+static void apply_events(struct cluster_store *s, const struct feed_response *r)
 {
     if (r->epoch != s->epoch.offset)
         replica_resync(s, "the revision epoch changed");
@@ -108,7 +108,7 @@ static void apply_events(struct cluster_store *s, const struct relay_response *r
         events_received(s, &r->header, r->events, r->n);
 }
 
-static void apply_page(struct cluster_store *s, const struct relay_response *r)
+static void apply_page(struct cluster_store *s, const struct feed_response *r)
 {
     struct etcd_kv *kvs = calloc(r->n + 1, sizeof(*kvs)); /* A size of 0 could give NULL. */
     if (kvs == NULL)
@@ -122,13 +122,13 @@ static void apply_page(struct cluster_store *s, const struct relay_response *r)
     free(kvs);
 }
 
-static void apply_response(struct cluster_store *s, const struct node *from, const struct relay_response *r)
+static void apply_response(struct cluster_store *s, const struct node *from, const struct feed_response *r)
 {
-    enum peer_kind request = s->relay.pending;
+    enum peer_kind request = s->feed.pending;
     if (r->epoch < s->epoch.offset)
         return; /* The peer reads an etcd that has been replaced. */
-    s->relay.pending = PEER_LEASE;
-    if (request == PEER_FIND_RELAY)
+    s->feed.pending = PEER_LEASE;
+    if (request == PEER_FIND_FEEDER)
         start(s, from);
     else if (request == PEER_WATCH)
         apply_events(s, r);
@@ -138,15 +138,15 @@ static void apply_response(struct cluster_store *s, const struct node *from, con
 }
 
 /* After a lost or invalid part, the request times out. */
-void relay_receive(struct cluster_store *s, const struct node *from, const struct proxy_request *q)
+void feed_receive(struct cluster_store *s, const struct node *from, const struct proxy_request *q)
 {
-    struct relay *relay = &s->relay;
-    struct relay_response response;
-    bool is_next_part = q->serial == relay->serial && q->value == relay->response.len;
-    if (relay->pending == PEER_LEASE || !is_next_part)
+    struct feed *feed = &s->feed;
+    struct feed_response response;
+    bool is_next_part = q->serial == feed->serial && q->value == feed->response.len;
+    if (feed->pending == PEER_LEASE || !is_next_part)
         return;
-    relay_from_hex(q->id, &relay->response);
-    if (relay->response.failed || relay_decode(relay->response.data, relay->response.len, &response) != 0)
+    feed_from_hex(q->id, &feed->response);
+    if (feed->response.failed || feed_decode(feed->response.data, feed->response.len, &response) != 0)
         return;
     apply_response(s, from, &response);
     free(response.events);

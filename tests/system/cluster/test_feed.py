@@ -46,7 +46,7 @@ def write(node, *words):
     wait_until(is_acknowledged)
 
 
-def relay_of(node):
+def feeder_of(node):
     return node.call("INFO", "cluster")["relay"]
 
 
@@ -82,10 +82,10 @@ def test_node_without_etcd_follows_a_deployment(outage):
     proxy.unblock()
     write(lone, "REGISTER", "web", "10.0.0.3", 80, "TTL", 0)
     c.wait_answer("web", ["10.0.0.2", "10.0.0.3"])
-    wait_until(lambda: not relay_of(lone))
+    wait_until(lambda: not feeder_of(lone))
 
 
-def test_node_catches_up_after_a_compaction_and_outlives_its_relays(outage):
+def test_node_catches_up_after_a_compaction_and_outlives_its_feeders(outage):
     c, lone, _ = outage
     lone.signal(signal.SIGSTOP)
     for n in range(40):  # Several pages, each of several messages.
@@ -98,9 +98,9 @@ def test_node_catches_up_after_a_compaction_and_outlives_its_relays(outage):
     c.wait_answer("web", ["10.0.0.2"])
     assert len(json.loads(lone.cli("ls", "--json", "big").stdout)) == 40
 
-    name = wait_until(lambda: relay_of(lone))
-    relay, other = sorted(c.nodes[:2], key=lambda node: node.node != name)
-    relay.kill()
+    name = wait_until(lambda: feeder_of(lone))
+    feeder, other = sorted(c.nodes[:2], key=lambda node: node.node != name)
+    feeder.kill()
     write(other, "REGISTER", "api", "10.0.2.1", 80, "TTL", 0)
     c.wait_answer("api", ["10.0.2.1"])
 
@@ -160,5 +160,5 @@ def test_restarted_node_follows_a_deployment(cluster, tmp_path, ending):
         proxy.unblock()
         write(lone, "REGISTER", "web", "10.0.0.3", 80, "TTL", 0)
         c.wait_answer("web", ["10.0.0.2", "10.0.0.3"])
-        wait_until(lambda: not relay_of(lone))
+        wait_until(lambda: not feeder_of(lone))
         lone.stop()

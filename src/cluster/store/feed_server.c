@@ -14,8 +14,8 @@
 #define EVENT_BYTES    64           /* Counted for each event in addition to its key and value. */
 #define PAGE           1000         /* Keys. */
 
-struct relay_client {
-    struct list link; /* In relay.clients. */
+struct feed_client {
+    struct list link; /* In feed.clients. */
     struct cluster_store *store;
     const struct node *node;
     uint64_t serial; /* Of its latest request. */
@@ -26,29 +26,29 @@ struct relay_client {
 };
 
 /* Returns NULL if out of memory. */
-static struct relay_client *find_or_add_client(struct cluster_store *s, const struct node *node)
+static struct feed_client *find_or_add_client(struct cluster_store *s, const struct node *node)
 {
-    LIST_FOR_EACH (struct relay_client, c, &s->relay.clients, link)
+    LIST_FOR_EACH (struct feed_client, c, &s->feed.clients, link)
         if (c->node == node)
             return c;
-    struct relay_client *added = malloc(sizeof(*added));
+    struct feed_client *added = malloc(sizeof(*added));
     if (added == NULL)
         return NULL;
-    *added = (struct relay_client){.store = s, .node = node, .page = PAGE};
-    list_push(&s->relay.clients, &added->link);
+    *added = (struct feed_client){.store = s, .node = node, .page = PAGE};
+    list_push(&s->feed.clients, &added->link);
     return added;
 }
 
-static void cancel_watch(struct relay_client *c)
+static void cancel_watch(struct feed_client *c)
 {
     if (c->watcher != NULL)
         c->store->ctx->deps.etcd->vtable->cancel(c->watcher);
     c->watcher = NULL;
 }
 
-void relay_server_free(struct cluster_store *s)
+void feed_server_free(struct cluster_store *s)
 {
-    LIST_FOR_EACH_SAFE (struct relay_client, c, &s->relay.clients, link) {
+    LIST_FOR_EACH_SAFE (struct feed_client, c, &s->feed.clients, link) {
         cancel_watch(c);
         free(c);
     }
@@ -56,14 +56,14 @@ void relay_server_free(struct cluster_store *s)
 
 /* ── responses ── */
 
-static void send_parts(struct relay_client *c, const struct buf *response)
+static void send_parts(struct feed_client *c, const struct buf *response)
 {
-    char *hex = malloc(2 * MIN(response->len, RELAY_CHUNK) + 1);
+    char *hex = malloc(2 * MIN(response->len, FEED_CHUNK) + 1);
     if (hex == NULL)
         return;
-    struct proxy_request q = {.kind = PEER_RELAYED, .service = "", .id = hex, .serial = c->serial};
-    for (size_t at = 0; at < response->len; at += RELAY_CHUNK) {
-        ascii_to_hex(response->data + at, MIN(response->len - at, RELAY_CHUNK), hex);
+    struct proxy_request q = {.kind = PEER_FEED, .service = "", .id = hex, .serial = c->serial};
+    for (size_t at = 0; at < response->len; at += FEED_CHUNK) {
+        ascii_to_hex(response->data + at, MIN(response->len - at, FEED_CHUNK), hex);
         q.value = at;
         message_send(c->store->membership, c->node, q);
     }
@@ -71,18 +71,18 @@ static void send_parts(struct relay_client *c, const struct buf *response)
 }
 
 /* Sends the response with this node's epoch, unless the node is no longer sure of that. */
-static void respond(struct relay_client *c, struct relay_response r)
+static void respond(struct feed_client *c, struct feed_response r)
 {
     struct cluster_store *s = c->store;
     struct buf encoded;
     if (!cluster_store_is_current(s))
         return;
     r.epoch = s->epoch.offset;
-    buf_init(&encoded, RELAY_RESPONSE_MAX);
-    relay_encode(&r, &encoded);
+    buf_init(&encoded, FEED_RESPONSE_MAX);
+    feed_encode(&r, &encoded);
     if (encoded.failed && r.n > 0) { /* Another program has written too much in one transaction. */
         buf_reset(&encoded);
-        relay_encode(&(struct relay_response){.epoch = r.epoch, .is_unavailable = true}, &encoded);
+        feed_encode(&(struct feed_response){.epoch = r.epoch, .is_unavailable = true}, &encoded);
     }
     if (!encoded.failed)
         send_parts(c, &encoded);
@@ -100,8 +100,8 @@ static size_t size_of(const struct etcd_kv *kv)
 /* Responds with as many whole transactions as make up RESPONSE_BYTES, and ends the watch. */
 static void on_events(void *arg, const struct etcd_header *header, const struct etcd_event *events, size_t n)
 {
-    struct relay_client *c = arg;
-    struct relay_response r = {.header = *header, .events = (struct etcd_event *)(uintptr_t)events};
+    struct feed_client *c = arg;
+    struct feed_response r = {.header = *header, .events = (struct etcd_event *)(uintptr_t)events};
     size_t n_bytes = 0;
     for (; r.n < n; r.n++) {
         if (n_bytes >= RESPONSE_BYTES && events[r.n].kv.mod_revision != events[r.n - 1].kv.mod_revision)
@@ -114,13 +114,13 @@ static void on_events(void *arg, const struct etcd_header *header, const struct 
 
 static void on_watch_ended(void *arg, int code, const char *reason)
 {
-    struct relay_client *c = arg;
+    struct feed_client *c = arg;
     c->watcher = NULL;
     if (code == ERR_NOTFOUND || code == ERR_NOMEM)
-        respond(c, (struct relay_response){.is_unavailable = true});
+        respond(c, (struct feed_response){.is_unavailable = true});
 }
 
-static void start_watch(struct relay_client *c, int64_t from)
+static void start_watch(struct feed_client *c, int64_t from)
 {
     struct cluster_context *ctx = c->store->ctx;
     char end[KEY_MAX];
@@ -133,25 +133,25 @@ static void start_watch(struct relay_client *c, int64_t from)
     };
     const struct etcd_watch_handler handler = {.arg = c, .events = on_events, .ended = on_watch_ended};
     c->watcher = ctx->deps.etcd->vtable->watch(ctx->deps.etcd, &watch, &handler);
-    c->until_ms = context_schedule_in(ctx, RELAY_WAIT_MS);
+    c->until_ms = context_schedule_in(ctx, FEED_WAIT_MS);
 }
 
-void relay_server_begin(struct cluster_store *s)
+void feed_server_begin(struct cluster_store *s)
 {
-    LIST_FOR_EACH (struct relay_client, c, &s->relay.clients, link) {
+    LIST_FOR_EACH (struct feed_client, c, &s->feed.clients, link) {
         if (c->watcher == NULL || !context_due_or_schedule(s->ctx, c->until_ms))
             continue;
         cancel_watch(c);
-        respond(c, (struct relay_response){0});
+        respond(c, (struct feed_response){0});
     }
 }
 
 /* ── pages ── */
 
 /* Responds with as many keys as make up RESPONSE_BYTES. */
-static void respond_with_page(struct relay_client *c, const struct etcd_range_result *page)
+static void respond_with_page(struct feed_client *c, const struct etcd_range_result *page)
 {
-    struct relay_response r = {.header = page->header};
+    struct feed_response r = {.header = page->header};
     r.events = calloc(page->n + 1, sizeof(*r.events)); /* A size of 0 could give NULL. */
     if (r.events == NULL)
         return;
@@ -167,18 +167,18 @@ static void respond_with_page(struct relay_client *c, const struct etcd_range_re
 
 static void on_page(void *arg, int code, const char *reason, const struct etcd_range_result *page)
 {
-    struct relay_client *c = arg;
+    struct feed_client *c = arg;
     c->is_reading = false;
     if (code == ERR_NOMEM)
         c->page = PAGE_MIN;
     if (code == 0)
         respond_with_page(c, page);
     else if (code == ERR_NOTFOUND || code == ERR_NOMEM)
-        respond(c, (struct relay_response){.is_unavailable = true});
+        respond(c, (struct feed_response){.is_unavailable = true});
 }
 
 /* Reads the page that a PEER_RANGE asks for. Ignores a first key outside the cluster's prefix. */
-static void read_page(struct relay_client *c, const struct proxy_request *q)
+static void read_page(struct feed_client *c, const struct proxy_request *q)
 {
     struct cluster_context *ctx = c->store->ctx;
     char end[KEY_MAX];
@@ -187,7 +187,7 @@ static void read_page(struct relay_client *c, const struct proxy_request *q)
     if (q->id[0] == '\0')
         buf_puts(&key, ctx->options.prefix);
     else
-        relay_from_hex(q->id, &key);
+        feed_from_hex(q->id, &key);
     bool has_prefix = key.len >= ctx->prefix_len && memcmp(key.data, ctx->options.prefix, ctx->prefix_len) == 0;
     if (has_prefix && !key.failed) {
         const struct etcd_range range = {
@@ -204,11 +204,11 @@ static void read_page(struct relay_client *c, const struct proxy_request *q)
     buf_fini(&key);
 }
 
-void relay_serve(struct cluster_store *s, const struct node *from, const struct proxy_request *q)
+void feed_serve(struct cluster_store *s, const struct node *from, const struct proxy_request *q)
 {
     if (!cluster_store_is_current(s) || q->value > INT64_MAX)
         return;
-    struct relay_client *c = find_or_add_client(s, from);
+    struct feed_client *c = find_or_add_client(s, from);
     if (c == NULL || c->is_reading)
         return;
     cancel_watch(c);
@@ -218,5 +218,5 @@ void relay_serve(struct cluster_store *s, const struct node *from, const struct 
     else if (q->kind == PEER_RANGE)
         read_page(c, q);
     else
-        respond(c, (struct relay_response){0});
+        respond(c, (struct feed_response){0});
 }
