@@ -168,7 +168,7 @@ struct list *fair_pop(struct fair_queue *q)
     return item;
 }
 
-void fair_hold(struct fair_share *s, struct list *item, uint32_t n_slots)
+void fair_occupy(struct fair_share *s, struct list *item, uint32_t n_slots)
 {
     fair_push(s, item);
     for (; s != NULL; s = s->parent)

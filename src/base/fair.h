@@ -4,7 +4,7 @@
  * preempted, so each share may take only a part of what the others have left (docs/design/health.md).
  *
  * The same shares serve three simpler cases: a queue without slots (fair_pop), a table that discards items of its
- * largest user when it is full (fair_hold), and a rate that is divided among tokens (fair_level). */
+ * largest user when it is full (fair_occupy), and a rate that is divided among tokens (fair_level). */
 #ifndef BASE_FAIR_H
 #define BASE_FAIR_H
 
@@ -25,7 +25,7 @@ struct fair_share {
     struct list waiting;       /* of child shares, or of a service's items */
     struct list children, sibling;
     uint32_t refs, n_children;
-    uint32_t running; /* slots taken by fair_start and fair_hold */
+    uint32_t running; /* slots taken by fair_start and fair_occupy */
     bool is_admin;
 };
 
@@ -67,11 +67,11 @@ size_t fair_count(const struct fair_queue *q); /* Counts the queued items one by
 struct list *fair_pop(struct fair_queue *q);
 
 /* Appends an item that takes `n_slots` slots for as long as it is in the queue. Enforces no limit. */
-void fair_hold(struct fair_share *s, struct list *item, uint32_t n_slots);
-/* Undoes fair_hold. */
+void fair_occupy(struct fair_share *s, struct list *item, uint32_t n_slots);
+/* Undoes fair_occupy. */
 void fair_release(struct fair_share *s, struct list *item, uint32_t n_slots);
-/* Returns the service that should give up a held item: of the token with the most slots, one that has at least the
- * average. At least one slot must be held. The cost grows with the number of tokens, but not of services. */
+/* Returns the service that should give up an item: of the token with the most slots, one that has at least the
+ * average. At least one slot must be occupied. The cost grows with the number of tokens, but not of services. */
 struct fair_share *fair_largest(struct fair_queue *q);
 
 struct fair_demand {

@@ -24,28 +24,28 @@ void retire(struct retire_batch *b, struct retired *object)
     b->bytes += malloc_usable_size(object);
 }
 
-void retire_holder(struct retire_batch *b, struct retired *holder, void (*release)(struct retired *holder))
+void retire_composite(struct retire_batch *b, struct retired *composite, void (*release)(struct retired *composite))
 {
-    push(&b->holders, holder);
+    push(&b->composites, composite);
     b->release = release;
-    b->bytes += malloc_usable_size(holder);
+    b->bytes += malloc_usable_size(composite);
 }
 
 void retire_move(struct retire_batch *to, struct retire_batch *from)
 {
     while (from->first != NULL)
         retire(to, pop(&from->first));
-    while (from->holders != NULL)
-        retire_holder(to, pop(&from->holders), from->release);
+    while (from->composites != NULL)
+        retire_composite(to, pop(&from->composites), from->release);
     from->bytes = 0;
 }
 
 void retire_free_all(struct retire_batch *b)
 {
-    while (b->holders != NULL) {
-        struct retired *holder = pop(&b->holders);
-        b->release(holder);
-        free(holder);
+    while (b->composites != NULL) {
+        struct retired *composite = pop(&b->composites);
+        b->release(composite);
+        free(composite);
     }
     while (b->first != NULL)
         free(pop(&b->first));

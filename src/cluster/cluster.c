@@ -335,7 +335,7 @@ bool cluster_is_superseded(const struct cluster *c)
     return session_status(c->membership)->is_superseded;
 }
 
-const char *cluster_name_holder(const struct cluster *c)
+const char *cluster_incumbent(const struct cluster *c)
 {
     return session_status(c->membership)->refused_by;
 }

@@ -129,7 +129,7 @@ bool cluster_is_leader(const struct cluster *c);
 /* Returns true if another process has taken over this node's name, or has kept it. This process must then exit. */
 bool cluster_is_superseded(const struct cluster *c);
 /* Returns the address of the running process that has kept this node's name, or NULL if this one was not refused. */
-const char *cluster_name_holder(const struct cluster *c);
+const char *cluster_incumbent(const struct cluster *c);
 /* Returns the name of a node whose release is too old for this process to join the cluster, or NULL. The process has
  * then written nothing, and must exit. */
 const char *cluster_unsupported_node(const struct cluster *c);

@@ -26,7 +26,7 @@
 /* + NODE: address, token, incarnation, feature level, clock skew and DNS addresses. Attached to its session. */
 #define KEY_NODES "nodes/"
 /* + NODE: a copy of the latest node key, which outlasts the session. */
-#define KEY_HOLDERS "holders/"
+#define KEY_NODE_COPIES "holders/"
 /* The node that performs cluster-wide tasks. Attached to that node's session. */
 #define KEY_LEADER "leader"
 

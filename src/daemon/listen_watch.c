@@ -17,7 +17,7 @@ static void add_option(struct listen_watch *w, const char *option, const struct 
 void listen_watch_init(struct listen_watch *w, const struct sockets *sockets)
 {
     w->n = 0;
-    if (!sockets->is_dns_held) /* systemd may have opened them in another network namespace. */
+    if (!sockets->is_dns_from_systemd) /* systemd may have opened them in another network namespace. */
         add_option(w, "[dns] listen", sockets->dns, sockets->n_dns);
     add_option(w, "[registry] listen", sockets->registry.at, sockets->registry.n);
     add_option(w, "[http] listen", sockets->http.at, sockets->http.n);

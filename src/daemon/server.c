@@ -551,7 +551,7 @@ void server_report_ready(const struct server *s, int fd)
 static void finish_queries(struct server *s)
 {
     uint64_t deadline_ms = clock_mono_ms() + forward_config(s->inputs->config)->timeout_ms;
-    nameserver_drain(s->nameserver, s->sockets.is_dns_held ? DRAIN_TO_QUEUE : DRAIN_TO_CLOSE);
+    nameserver_drain(s->nameserver, s->sockets.is_dns_from_systemd ? DRAIN_TO_QUEUE : DRAIN_TO_CLOSE);
     while (nameserver_stage(s->nameserver) != WORKER_DONE && clock_mono_ms() < deadline_ms && s->n_stop_signals == 1)
         ev_run(s->loop, EVRUN_ONCE);
 }

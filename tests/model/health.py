@@ -11,7 +11,7 @@ class Probing(NamedTuple):
     is_confirming: bool = False
     is_critical: bool = False
     is_unconfirmed: bool = False
-    n_takeovers: int = 0           # within the hold-down time
+    n_takeovers: int = 0           # within the cooldown time
     is_wrong: bool = False
 
 
@@ -19,7 +19,7 @@ class ConfirmationModel:
     INVARIANT = "a live instance is never removed, is critical only at an isolated owner, and does not keep moving"
     SAFEGUARDS = {"confirmation": "a peer repeats a failed probe",
                   "isolation": "an unconfirmed failure does not remove the instance",
-                  "hold-down": "a new owner keeps the instance for a while"}
+                  "cooldown": "a new owner keeps the instance for a while"}
     initial = Probing()
 
     def __init__(self, without=None):
@@ -27,7 +27,7 @@ class ConfirmationModel:
 
     def steps(self, s):
         yield "the link between the nodes changes", s._replace(is_isolated=not s.is_isolated)
-        yield "the hold-down ends", s._replace(n_takeovers=0)
+        yield "the cooldown ends", s._replace(n_takeovers=0)
         yield from self.verdicts(s) if s.is_confirming else self.probes(s)
         if s.is_critical and (not s.is_unconfirmed or self.without == "isolation"):
             yield "the owner applies remove=", s._replace(is_wrong=True)
@@ -45,7 +45,7 @@ class ConfirmationModel:
     def verdicts(self, s):
         s = s._replace(is_confirming=False, is_critical=s.is_isolated, is_unconfirmed=True)
         yield "no verdict arrives" if s.is_isolated else "the peer's probe passes", s
-        if not s.is_isolated and (s.n_takeovers == 0 or self.without == "hold-down"):
+        if not s.is_isolated and (s.n_takeovers == 0 or self.without == "cooldown"):
             yield "the peer takes over", s._replace(owner=1 - s.owner, n_takeovers=s.n_takeovers + 1)
 
     @staticmethod

@@ -195,7 +195,7 @@ static void loopback_checks_stay_local(struct fixture *f)
     must(serves_after(f, DETECT_S, ALL - 1) && f->n_probes[1] + f->n_probes[2] == 0);
 }
 
-static void takeover_and_hold_down(struct fixture *f)
+static void takeover_and_cooldown(struct fixture *f)
 {
     begin(f, REMOVING);
     f->required = f->cut[0] = f->cut[1] = ALL;
@@ -548,7 +548,7 @@ int main(int argc, char **argv)
         a_recovery_is_no_partition,
         a_partition_is_reported_but_a_crash_is_not,
         loopback_checks_stay_local,
-        takeover_and_hold_down,
+        takeover_and_cooldown,
         tags_are_confirmed_and_taken_over,
         one_peer_is_dead,
         registration_at_a_node_that_is_cut_off,

@@ -10,7 +10,7 @@
  * - An instance whose lease has expired is in the state `lost` or has a pending operation. It is never `lost` while
  *   the store accepts all writes. The exception is a plain drain, which outlasts the lease.
  * - An instance that is draining or has never passed its checks is not served.
- * - Flap suppression lasts at most flap_hold, doubled for each earlier suppression, up to FLAP_HOLD_MAX_MS.
+ * - Flap suppression lasts at most flap_hold, doubled for each earlier suppression, up to FLAP_SUPPRESS_MAX_MS.
  * - Static instances are in the registry but not in the store. For all others, the store matches the registry once it
  *   accepts writes again.
  *
@@ -44,7 +44,7 @@ struct model_instance {
     uint64_t last_answered; /* Id of the latest request that got a reply, excluding RENEW. */
     bool is_rejected;       /* The store rejected the latest operation for this instance. */
     bool has_passed;
-    uint64_t held_since_ms;
+    uint64_t suppressed_since_ms;
     uint64_t hold_max_ms; /* Upper bound of the current suppression; 0 if the instance was never suppressed. */
     bool has_file;        /* A service file defines this instance. */
     bool is_static;       /* After the last step, the registry listed this instance as file-defined. */
@@ -153,9 +153,10 @@ static void on_change(const struct effect *x, bool is_completion)
     expect(c->state == x->u.change.old_state);
     expect(x->u.change.is_removed == (x->u.change.new_state == STATE_NONE));
     c->exists = !x->u.change.is_removed;
-    if (x->u.change.new_state == STATE_HELD && c->state != STATE_HELD) {
-        c->held_since_ms = m->now_ms;
-        c->hold_max_ms = c->hold_max_ms == 0 ? m->options.flap_hold_ms : MIN(2 * c->hold_max_ms, FLAP_HOLD_MAX_MS);
+    if (x->u.change.new_state == STATE_SUPPRESSED && c->state != STATE_SUPPRESSED) {
+        c->suppressed_since_ms = m->now_ms;
+        c->hold_max_ms =
+            c->hold_max_ms == 0 ? m->options.flap_suppress_ms : MIN(2 * c->hold_max_ms, FLAP_SUPPRESS_MAX_MS);
         m->n_suppressions++;
     }
     c->state = x->u.change.new_state;
@@ -190,7 +191,7 @@ static void step(const struct event *ev)
 static bool counts_as_failed(const struct instance *i)
 {
     const struct model_instance *c = find_instance(i->service->name, i->spec->id);
-    bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_HELD || i->state == STATE_LOST;
+    bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_SUPPRESSED || i->state == STATE_LOST;
     return c->has_passed && has_failed && i->drains == 0;
 }
 
@@ -203,7 +204,8 @@ static void check_instance(const struct instance *i, uint64_t counted[3])
     expect(i->deadline_ms == UINT64_MAX || i->deadline_ms + WHEEL_TICK_MS > m->now_ms || i->state == STATE_LOST ||
            c->n_pending > 0 || (i->state == STATE_DRAINING && (i->drains & DRAIN_PLAIN) != 0));
     expect(i->state != STATE_LOST || c->n_pending > 0 || c->is_rejected);
-    expect(i->state != STATE_HELD || m->now_ms < c->held_since_ms + c->hold_max_ms + WHEEL_TICK_MS || c->n_pending > 0);
+    expect(i->state != STATE_SUPPRESSED || m->now_ms < c->suppressed_since_ms + c->hold_max_ms + WHEEL_TICK_MS ||
+           c->n_pending > 0);
     expect(i->is_failed == counts_as_failed(i));
     expect(!instance_is_served(i) || c->has_passed);
     counted[2] += counts_as_failed(i);
@@ -403,7 +405,7 @@ static void setup(uint64_t seed)
                                               .max_instances = 10,
                                               .expiry_slice = 3,
                                               .flap_window_ms = 60000,
-                                              .flap_hold_ms = 500};
+                                              .flap_suppress_ms = 500};
     m = calloc(1, sizeof(*m));
     must(m != NULL);
     m->seed = m->rng.state = seed;

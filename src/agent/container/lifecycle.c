@@ -169,7 +169,7 @@ static bool is_cut_off(const struct container_lifecycle *l)
 }
 
 /* A HEALTHCHECK overrules a port that has never been open, since the image may expose one that is not in use. */
-static bool is_held_by_port(const struct container_lifecycle *l)
+static bool awaits_port(const struct container_lifecycle *l)
 {
     bool has_healthcheck = l->state.health != CHECK_NONE;
     if (has_healthcheck && !l->was_open && !is_cut_off(l))
@@ -181,7 +181,7 @@ bool lifecycle_is_no_server(const struct container_lifecycle *l)
 {
     if (l->was_open || is_cut_off(l))
         return false;
-    return l->is_port_optional && is_held_by_port(l) && l->starting_until_ms == 0;
+    return l->is_port_optional && awaits_port(l) && l->starting_until_ms == 0;
 }
 
 /* Returns whether the main port may yet be replaced, or may yet open at another address. */
@@ -211,7 +211,7 @@ uint64_t lifecycle_next_probe_ms(const struct container_lifecycle *l)
     if (l->port == PORT_UNKNOWN && l->probed_ms == 0)
         return 0;
     bool seeks_port = l->has_better_port || (has_alternatives(l) && l->port == PORT_CLOSED);
-    if (l->port == PORT_UNKNOWN || is_held_by_port(l) || seeks_port)
+    if (l->port == PORT_UNKNOWN || awaits_port(l) || seeks_port)
         return back_off_ms(l, PROBE_DELAY_MAX_MS);
     if (l->orphan_until_ms != 0 && l->was_open)
         return l->probed_ms + PROBE_DELAY_ORPHAN_MS;
@@ -257,7 +257,7 @@ struct lifecycle_verdict lifecycle_verdict(const struct container_lifecycle *l)
     } else if (is_cut_off(l)) {
         v.output = "the owner of its network has restarted; restart this container too";
         v.is_starting = false;
-    } else if (l->state.health != CHECK_CRITICAL && is_held_by_port(l)) {
+    } else if (l->state.health != CHECK_CRITICAL && awaits_port(l)) {
         v.output = "the container's port does not accept connections; check rollcall.port";
     } else if (l->state.health != CHECK_NONE) {
         v.health = l->state.health;

@@ -1,5 +1,5 @@
 /* The lock is an abstract Unix socket, which needs no writable directory and ends with its process. Any user can bind
- * such a name, so a holder counts only if its credentials show the agent's own user. */
+ * such a name, so an incumbent counts only if its credentials show the agent's own user. */
 #include "config.h" /* _GNU_SOURCE */
 #include "agent/io/identity.h"
 
@@ -87,22 +87,22 @@ static int open_socket(uint64_t key, bool is_listener)
 }
 
 /* Returns whether a process of this user holds the lock, and stores its ID. */
-static bool find_holder(uint64_t key, pid_t *pid)
+static bool find_incumbent(uint64_t key, pid_t *pid)
 {
-    struct ucred holder;
-    socklen_t len = sizeof(holder);
+    struct ucred incumbent;
+    socklen_t len = sizeof(incumbent);
     int fd = open_socket(key, false);
     if (fd < 0)
         return false;
-    int rc = getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &holder, &len);
+    int rc = getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &incumbent, &len);
     close(fd);
-    if (rc != 0 || holder.uid != geteuid())
+    if (rc != 0 || incumbent.uid != geteuid())
         return false;
-    *pid = holder.pid;
+    *pid = incumbent.pid;
     return true;
 }
 
-/* Empties the backlog, because a full one would hide the holder. */
+/* Empties the backlog, because a full one would hide the incumbent. */
 static void on_connection(struct ev_loop *loop, ev_io *listener, int revents)
 {
     int fd = accept4(listener->fd, NULL, NULL, SOCK_CLOEXEC);
@@ -113,7 +113,7 @@ static void on_connection(struct ev_loop *loop, ev_io *listener, int revents)
 int identity_lock(struct identity_lock *lock, struct ev_loop *loop, uint64_t identity, const char *address,
                   struct err *e)
 {
-    pid_t holder;
+    pid_t incumbent;
     uint64_t key = hash_text(address, identity);
     if (key == lock->key)
         return 0;
@@ -124,11 +124,11 @@ int identity_lock(struct identity_lock *lock, struct ev_loop *loop, uint64_t ide
         (void)poll(NULL, 0, LOCK_RETRY_MS);
         fd = open_socket(key, true);
     }
-    if (fd == -EADDRINUSE && find_holder(key, &holder))
+    if (fd == -EADDRINUSE && find_incumbent(key, &incumbent))
         return err_set(e, ERR_BLOCKED,
                        "another agent (process %ld) already runs with this directory and address; stop it, or use "
                        "--dry-run",
-                       (long)holder);
+                       (long)incumbent);
     if (fd < 0) {
         log_event(LOG_LEVEL_WARN, "lock_failed", "reason", strerror(-fd), "impact",
                   "a second agent with the same IDs could start", NULL);

@@ -15,7 +15,7 @@
 #include "client/spec_request.h"
 #include "model/registry/check.h"
 
-#define HOLD_MS          300000 /* how long a container of an earlier agent is renewed without its engine */
+#define RETAIN_MS        300000 /* how long a container of an earlier agent is renewed without its engine */
 #define PROBE_TIMEOUT_MS 100    /* The container is on this host. */
 #define PROBE_BUDGET_MS  500    /* per round, so that probes cannot delay the other renewals much */
 
@@ -34,7 +34,7 @@ struct agent_lease {
 
     /* For an instance that an earlier agent has left. */
     bool is_container;
-    uint64_t hold_until_ms;            /* 0 if it is not to be renewed */
+    uint64_t retain_until_ms;          /* 0 if it is not to be renewed */
     char address[IP_ADDRESS_TEXT_MAX]; /* where it is probed before each renewal */
     char port[sizeof("65535")];
 };
@@ -69,26 +69,26 @@ static struct agent_lease *lease_get(struct leases *l, const char *service, cons
 /* ── what an earlier agent has left ── */
 
 /* Allows renewals of a container, if it can be probed. A host name is not resolved, because that could block. */
-static void start_hold(struct agent_lease *a, const struct reply *listed)
+static void start_retention(struct agent_lease *a, const struct reply *listed)
 {
     const char *addresses = reply_field_text(listed, "address", "");
     uint16_t port = (uint16_t)reply_field_number(listed, "port", 0);
     CSTR_COPY_UNTIL(a->address, addresses, ",");
     *decimal_put(a->port, port) = '\0';
     if (port != 0 && address_is_ip(a->address))
-        a->hold_until_ms = clock_mono_ms() + HOLD_MS;
+        a->retain_until_ms = clock_mono_ms() + RETAIN_MS;
 }
 
-/* Returns whether a held container accepts a connection. After one failure, its address may become another's. */
-static bool confirm_hold(struct leases *l, struct agent_lease *a)
+/* Returns whether a retained container accepts a connection. After one failure, its address may become another's. */
+static bool confirm_retention(struct leases *l, struct agent_lease *a)
 {
     uint64_t start_ms = clock_mono_ms();
-    if (start_ms >= a->hold_until_ms || l->probing_ms >= PROBE_BUDGET_MS)
+    if (start_ms >= a->retain_until_ms || l->probing_ms >= PROBE_BUDGET_MS)
         return false;
     int fd = client_connect(a->address, a->port, PROBE_TIMEOUT_MS, NULL);
     l->probing_ms += clock_mono_ms() - start_ms;
     if (fd < 0) {
-        a->hold_until_ms = 0;
+        a->retain_until_ms = 0;
         return false;
     }
     close(fd);
@@ -118,7 +118,7 @@ static void adopt(struct leases *l, const struct reply *listed)
         assume_results(a);
     a->is_container = ascii_has_prefix(attribute_source_origin(source), SOURCE_CONTAINER);
     if (a->is_container && !a->is_suspect)
-        start_hold(a, listed);
+        start_retention(a, listed);
 }
 
 static int survey(struct leases *l, struct err *e)
@@ -266,7 +266,7 @@ static enum lease_goal goal_of_unwanted(struct leases *l, struct agent_lease *a,
         return LEASE_SERVED;            /* Without reports, it is only `starting`. */
     bool is_leftover = a->spec == NULL; /* A source that is still listing may yet want it. */
     bool awaits_engine = is_leftover && a->is_container && m->may_lack_containers;
-    if (awaits_engine && is_renewal && confirm_hold(l, a))
+    if (awaits_engine && is_renewal && confirm_retention(l, a))
         return LEASE_KEPT;
     if (awaits_engine || (is_leftover && !m->is_complete))
         return LEASE_IDLE;

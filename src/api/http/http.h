@@ -158,7 +158,7 @@ struct http_names {
 /* Two hosts that use one Consul ServiceID. */
 struct http_conflict {
     const char *service, *id;
-    const char *holder, *caller; /* the host that has registered the instance, and the one that would remove it */
+    const char *registered_by, *caller; /* the host that registered the instance, and the one that would remove it */
 };
 
 /* State shared by all requests. Pointers are borrowed unless noted otherwise. */

@@ -16,7 +16,7 @@
 #include "model/spec/spec.h"
 #include "platform/net/socket_address.h"
 
-#define HOLD_MS          30000
+#define RETAIN_MS        30000
 #define READ_ALL_MS      60000 /* Neither WATCH nor INFO reveals a change of the regions or of the token's rights. */
 #define SINGLE_READS_MAX 16    /* If more addresses are stale, one request reads them all. */
 #define HANDOVER_MS      15000 /* An instance that has shared a tag for longer has not newly gained it. */
@@ -179,9 +179,9 @@ static void compare_targets(struct virtual_entry *v, const struct virtual_entry 
         v->has_lost_target = virtual_find_target(next, &v->targets[i].at) == NULL;
 }
 
-static bool is_held(const struct virtual_table *t, const struct virtual_entry *v)
+static bool is_retained(const struct virtual_table *t, const struct virtual_entry *v)
 {
-    return v->is_held && clock_mono_ms() < t->hold_ms;
+    return v->is_retained && clock_mono_ms() < t->retain_until_ms;
 }
 
 /* Adds a parsed entry, or updates the one with its address. Takes over its targets, and returns the entry. */
@@ -198,17 +198,17 @@ static struct virtual_entry *merge(struct virtual_table *t, const struct virtual
         CSTR_COPY(v->name, next->name);
         v->at = next->at;
         reach_source(&v->at, &v->source);
-        v->holder = next->holder;
-        v->is_held = false;
+        v->tag_holder = next->tag_holder;
+        v->is_retained = false;
         t->needs_full_load = true;
     }
     if (next->has_unusable && !v->has_unusable)
         cli_fail(CLI_OK, "%s: omitted instances " VIRTUAL_UNUSABLE, v->name, v->at.is_v6 ? 6 : 4);
     v->has_unusable = next->has_unusable;
     v->is_stale = false;
-    if (next->n_targets == 0 && is_held(t, v))
+    if (next->n_targets == 0 && is_retained(t, v))
         return v;
-    v->is_held = false;
+    v->is_retained = false;
     compare_targets(v, next);
     free(v->targets);
     v->targets = next->targets;
@@ -254,8 +254,8 @@ void virtual_connected(struct virtual_table *t, const struct client *c)
     if (getpeername(c->fd, (struct sockaddr *)&peer, &len) == 0 && peer.ss_family != AF_UNIX)
         t->server = socket_address_endpoint(&peer);
     for (size_t i = 0; i < t->n; i++)
-        t->entries[i].is_held = t->entries[i].n_targets > 0;
-    t->hold_ms = clock_mono_ms() + HOLD_MS;
+        t->entries[i].is_retained = t->entries[i].n_targets > 0;
+    t->retain_until_ms = clock_mono_ms() + RETAIN_MS;
     t->read_all_ms = 0;
 }
 
@@ -285,33 +285,33 @@ static bool list_has_endpoint(const struct reply *list, const struct ip_endpoint
 }
 
 /* Has the connections to a holder reset, and forgets it. */
-static void replace_holder(struct virtual_entry *v, struct ip_endpoint *holder)
+static void replace_tag_holder(struct virtual_entry *v, struct ip_endpoint *tag_holder)
 {
-    v->replaced = *holder;
+    v->replaced = *tag_holder;
     v->has_replaced = true;
-    *holder = (struct ip_endpoint){.port = 0};
+    *tag_holder = (struct ip_endpoint){.port = 0};
 }
 
 /* Notices a failover: the sole holder of a tag has answered that it lacks the tag, and another has newly gained it.
  * Either may happen first. A holder that hangs answers only after it has returned, and may share the tag until then. */
-static void follow_holder(struct virtual_entry *v, const struct reply *item)
+static void follow_tag_holder(struct virtual_entry *v, const struct reply *item)
 {
-    struct sole_holder *holder = &v->holder;
+    struct tag_holder *tag_holder = &v->tag_holder;
     const struct reply *demoted = reply_field_list(item, "demoted");
-    int64_t n_holders = reply_field_number(item, "holders", 0);
-    if (holder->shared_ms != 0 && clock_mono_ms() - holder->shared_ms >= HANDOVER_MS)
-        *holder = (struct sole_holder){.shared_ms = 0};
-    if (v->n_targets > 0 && list_has_endpoint(demoted, &holder->at))
-        replace_holder(v, &holder->at);
-    else if (v->n_targets > 0 && list_has_endpoint(demoted, &holder->former))
-        replace_holder(v, &holder->former);
-    if (n_holders == 1 && v->n_targets == 1) {
-        if (holder->at.port != 0 && !ip_endpoint_is_equal(&holder->at, &v->targets[0].at))
-            holder->former = holder->at;
-        holder->at = v->targets[0].at;
-        holder->shared_ms = 0;
-    } else if (n_holders > 1 && holder->shared_ms == 0) {
-        holder->shared_ms = clock_mono_ms();
+    int64_t n_tag_holders = reply_field_number(item, "holders", 0);
+    if (tag_holder->shared_ms != 0 && clock_mono_ms() - tag_holder->shared_ms >= HANDOVER_MS)
+        *tag_holder = (struct tag_holder){.shared_ms = 0};
+    if (v->n_targets > 0 && list_has_endpoint(demoted, &tag_holder->at))
+        replace_tag_holder(v, &tag_holder->at);
+    else if (v->n_targets > 0 && list_has_endpoint(demoted, &tag_holder->former))
+        replace_tag_holder(v, &tag_holder->former);
+    if (n_tag_holders == 1 && v->n_targets == 1) {
+        if (tag_holder->at.port != 0 && !ip_endpoint_is_equal(&tag_holder->at, &v->targets[0].at))
+            tag_holder->former = tag_holder->at;
+        tag_holder->at = v->targets[0].at;
+        tag_holder->shared_ms = 0;
+    } else if (n_tag_holders > 1 && tag_holder->shared_ms == 0) {
+        tag_holder->shared_ms = clock_mono_ms();
     }
 }
 
@@ -331,7 +331,7 @@ static int merge_item(struct virtual_table *t, const struct reply *item, struct 
         free(v.targets);
         return err_set(e, ERR_FORMAT, "invalid reply to VIRTUAL: expected names, addresses and weights");
     }
-    follow_holder(merge(t, &v), item);
+    follow_tag_holder(merge(t, &v), item);
     return 0;
 }
 
@@ -351,7 +351,7 @@ static int fetch(struct virtual_table *t, struct client *c, const char *service,
     return rc;
 }
 
-/* Reads all addresses, and removes those that the server lacks, unless they are held. */
+/* Reads all addresses, and removes those that the server lacks, unless they are retained. */
 static int read_all(struct virtual_table *t, struct client *c, struct err *e)
 {
     for (size_t i = 0; i < t->n; i++)
@@ -362,8 +362,8 @@ static int read_all(struct virtual_table *t, struct client *c, struct err *e)
     size_t n_kept = 0;
     t->read_all_ms = clock_mono_ms() + READ_ALL_MS;
     for (struct virtual_entry *v = t->entries; v < t->entries + t->n; v++) {
-        if (is_held(t, v)) {
-            t->read_all_ms = t->hold_ms;
+        if (is_retained(t, v)) {
+            t->read_all_ms = t->retain_until_ms;
         } else if (v->is_stale) {
             free(v->targets);
             t->needs_full_load = true;

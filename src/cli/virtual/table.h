@@ -23,7 +23,7 @@ struct rule_target {
 };
 
 /* The instance that has last been the only one with a tag. */
-struct sole_holder {
+struct tag_holder {
     struct ip_endpoint at;     /* zero if there is none */
     struct ip_endpoint former; /* Its predecessor, if that has not yet answered that it lacks the tag. */
     uint64_t shared_ms;        /* Since when it has shared the tag, on the monotonic clock, or 0. */
@@ -33,14 +33,14 @@ struct virtual_entry {
     char name[VIRTUAL_NAME_MAX]; /* virtual.[TAG.]SERVICE, which needs no escaping */
     struct ip_endpoint at;
     struct ip_endpoint source; /* The one that the kernel chooses for `at`; see struct rule_target. */
-    struct sole_holder holder;
+    struct tag_holder tag_holder;
     struct ip_endpoint replaced; /* see has_replaced */
     struct rule_target *targets; /* owned */
     size_t n_targets;
     bool has_unusable;    /* The server has omitted served instances. */
     bool is_omitted;      /* It may be the address of a real host, so it has no rules. */
     bool is_stale;        /* Its service has changed since it was read. */
-    bool is_held;         /* It keeps its targets while the server has none; see virtual_connected. */
+    bool is_retained;     /* It keeps its targets while the server has none; see virtual_connected. */
     bool is_in_kernel;    /* Its chain exists. The loader sets this and the next member. */
     bool has_failed;      /* The kernel has rejected its latest rules. */
     bool is_changed;      /* Its targets have changed. The loader clears this and the remaining members. */
@@ -62,7 +62,7 @@ struct virtual_table { /* Initially zero. */
     bool needs_full_load; /* More than targets has changed. The loader clears it. */
     bool has_hooks; /* It has had an entry. Connections that outlast their address still need the hooks for NAT. */
     uint64_t read_all_ms;      /* When all addresses must be read again, on the monotonic clock. */
-    uint64_t hold_ms;          /* When is_held ends. */
+    uint64_t retain_until_ms;  /* When is_retained ends. */
     struct ip_endpoint server; /* The address of the server in use. */
     struct buf networks;       /* This host's addresses, as struct host_network. */
 };

@@ -101,7 +101,7 @@ static uint64_t settling_ms(const struct overlay *o)
 static struct verdict verdict_with(const struct instance *i, struct verdict v)
 {
     const struct verdict stored = instance_stored_verdict(i);
-    bool follows_checks = stored.state <= STATE_CRITICAL || stored.state == STATE_HELD;
+    bool follows_checks = stored.state <= STATE_CRITICAL || stored.state == STATE_SUPPRESSED;
     if (v.state <= STATE_STARTING || !follows_checks)
         return stored;
     bool is_down = v.finding == FINDING_FAILED || instance_own_verdict(i).finding == FINDING_FAILED;

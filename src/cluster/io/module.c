@@ -395,9 +395,9 @@ static void update_nodes(struct local_node *n)
 /* Logs that another process has kept or taken over the node name. */
 static void log_name_conflict(const struct local_node *n)
 {
-    const char *holder = cluster_name_holder(n->cluster);
-    if (holder != NULL) {
-        log_event(LOG_LEVEL_ERROR, "name_in_use", "node", n->name, "address", holder, "reason",
+    const char *incumbent = cluster_incumbent(n->cluster);
+    if (incumbent != NULL) {
+        log_event(LOG_LEVEL_ERROR, "name_in_use", "node", n->name, "address", incumbent, "reason",
                   "a running node at that address has this name; give each node a unique [etcd] node, or stop it first",
                   NULL);
         return;

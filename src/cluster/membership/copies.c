@@ -1,4 +1,4 @@
-/* The copies of node keys, below KEY_HOLDERS. They identify a node whose session ended before this process started,
+/* The copies of node keys, below KEY_NODE_COPIES. They identify a node whose session ended before this process started,
  * which may only have lost etcd ("Feeds" in docs/design/cluster.md).
  *
  * A copy is not a credential: its node must still present this process's token. etcd has one for every name that was
@@ -89,7 +89,7 @@ void copies_update_feature_level(struct membership *m)
 bool copies_find_unsupported(const struct membership *m, const struct etcd_range_result *copies,
                              char out[NODE_NAME_MAX + 1])
 {
-    size_t name_at = m->ctx->prefix_len + strlen(KEY_HOLDERS);
+    size_t name_at = m->ctx->prefix_len + strlen(KEY_NODE_COPIES);
     bool is_found = false;
     for (size_t i = 0; i < copies->n; i++) {
         const struct etcd_kv *kv = &copies->kvs[i];

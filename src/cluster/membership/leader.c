@@ -14,14 +14,14 @@ const struct node *leader_node(const struct membership *m)
 
 /* Returns true if the key `leader` belongs to this node's current session. The name alone is not enough, because the
  * key may belong to an earlier session. */
-static bool holds_leader_key(const struct membership *m)
+static bool has_leader_key(const struct membership *m)
 {
     return m->leader.node == m->self && m->leader.lease == m->session.lease;
 }
 
 bool leader_is_self(const struct membership *m)
 {
-    return holds_leader_key(m) && session_fence(m) != 0;
+    return has_leader_key(m) && session_fence(m) != 0;
 }
 
 struct etcd_compare leader_compare(const struct membership *m, char key[KEY_MAX])
@@ -108,7 +108,7 @@ bool leader_resign(struct membership *m, etcd_txn_done *done, void *arg)
 {
     struct etcd *etcd = m->ctx->deps.etcd;
     char key[KEY_MAX];
-    if (!holds_leader_key(m))
+    if (!has_leader_key(m))
         return false;
     const struct etcd_compare compare = leader_compare(m, key);
     const struct etcd_op op = {.type = ETCD_DELETE, .key = key, .key_len = compare.key_len};

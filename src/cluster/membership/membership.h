@@ -113,7 +113,7 @@ void node_assume_host(struct node *n, const char *host);
 /* Applies an event for the key holders/`name`. An invalid value counts as a delete. Returns 0 or ERR_NOMEM. */
 int copy_event(struct membership *m, const char *name, const struct etcd_kv *kv, bool is_delete) MUST_CHECK;
 const char *copy_token(const struct membership *m, const char *name); /* Returns NULL if there is no copy. */
-/* Searches the keys below KEY_HOLDERS for a node below FEATURE_LEVEL_OLDEST, and writes its name to `out`. Returns
+/* Searches the keys below KEY_NODE_COPIES for a node below FEATURE_LEVEL_OLDEST, and writes its name to `out`. Returns
  * false if there is none, or if a node of this release has joined before, so that no upgrade is left to prevent. */
 bool copies_find_unsupported(const struct membership *m, const struct etcd_range_result *copies,
                              char out[NODE_NAME_MAX + 1]);

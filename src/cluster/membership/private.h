@@ -32,7 +32,7 @@ struct key_copy {
 };
 
 /* Another process that has written the node key under this node's name. */
-struct name_holder {
+struct incumbent {
     int64_t revision;   /* Of its key or the copy, until it has been pinged. Otherwise 0. */
     uint64_t proven_ms; /* If pings cannot identify it: it runs if its key still exists at this time. Otherwise 0. */
     char address[NODE_ADDRESS_MAX], token[PEER_TOKEN_MAX];
@@ -45,15 +45,15 @@ struct etcd_session {
     int64_t old_lease;      /* A lease of another duration, to revoke once the node key has moved; or 0. */
     uint32_t lease_ms;      /* The duration that was requested for `lease`. */
     int64_t key_revision;   /* Latest known revision of the node key, or 0 if it does not exist. */
-    int64_t copy_revision;  /* The same for its copy below KEY_HOLDERS, until this process has held the key. */
+    int64_t copy_revision;  /* The same for its copy below KEY_NODE_COPIES, until this process has held the key. */
     int64_t event_revision; /* Revision of the latest event for the node key. */
     int64_t fence;          /* Node key revision that writes compare, from its event; 0 if not held. */
     bool has_key;           /* This process holds the node key, as far as it knows. */
-    bool is_pending;        /* A grant, a write of the node key or a ping of its holder is in flight. */
+    bool is_pending;        /* A grant, a write of the node key or a ping of the incumbent is in flight. */
     bool is_renewing;       /* A keepalive is in flight. */
     uint64_t renew_ms;
     struct retry retry;
-    struct name_holder holder;
+    struct incumbent incumbent;
 };
 
 struct timing {

@@ -14,13 +14,13 @@
 
 #include "base/text/cstr.h"
 
-#define RANDOM_BITS      20   /* The low bits of an incarnation. */
-#define RENEWALS_PER_TTL 3    /* Keepalives per session duration. */
-#define RETRIES_PER_TTL  20   /* The same while they fail. */
-#define HOLDER_PING_MS   2000 /* Timeout for the holder of the name. It allows for one lost SYN. */
-#define HOLDER_POLL_MS   500  /* Interval at which the key of a holder that cannot be identified is read. */
-#define HOLDER_SESSIONS  2    /* Session durations that this key must last. They allow for an etcd leader election. */
-#define LEAVE_MS         1000 /* The longest time for which leaving delays a shutdown. */
+#define RANDOM_BITS        20   /* The low bits of an incarnation. */
+#define RENEWALS_PER_TTL   3    /* Keepalives per session duration. */
+#define RETRIES_PER_TTL    20   /* The same while they fail. */
+#define INCUMBENT_PING_MS  2000 /* Timeout for the incumbent. It allows for one lost SYN. */
+#define INCUMBENT_POLL_MS  500  /* Interval at which the key of an incumbent that cannot be identified is read. */
+#define INCUMBENT_SESSIONS 2    /* Session durations that this key must last. They allow for an election in etcd. */
+#define LEAVE_MS           1000 /* The longest time for which leaving delays a shutdown. */
 
 /* Returns a unique process identity: the start time followed by random bits, so later processes compare higher. */
 static uint64_t new_incarnation(struct membership *m, uint64_t wall_ms)
@@ -95,8 +95,8 @@ static void handle_name_conflict(struct membership *m, uint64_t incarnation)
     status->incarnation = new_incarnation(m, other_start_ms + 1);
 }
 
-/* Returns true if this process may take the name only from a holder that does not respond. */
-static bool must_ask_holder(const struct membership *m)
+/* Returns true if this process may take the name only from an incumbent that does not respond. */
+static bool must_ask_incumbent(const struct membership *m)
 {
     return !m->session.status.had_key && !m->ctx->options.replaces;
 }
@@ -110,39 +110,39 @@ static int64_t claim_revision(const struct etcd_session *s)
 }
 
 /* Remembers the writer of the latest claim, if this process must ping it before it takes the name. */
-static void note_holder(struct membership *m, const struct node_value *value)
+static void note_incumbent(struct membership *m, const struct node_value *value)
 {
     struct etcd_session *s = &m->session;
-    if (!must_ask_holder(m) || s->status.is_superseded)
+    if (!must_ask_incumbent(m) || s->status.is_superseded)
         return;
     bool is_other_process = value->token != NULL && strcmp(value->token, s->token) != 0;
     if (!is_other_process)
         return;
-    if (strcmp(value->token, s->holder.token) != 0)
-        s->holder.proven_ms = 0;
-    s->holder.revision = claim_revision(s);
-    CSTR_COPY(s->holder.address, value->address);
-    CSTR_COPY(s->holder.token, value->token);
+    if (strcmp(value->token, s->incumbent.token) != 0)
+        s->incumbent.proven_ms = 0;
+    s->incumbent.revision = claim_revision(s);
+    CSTR_COPY(s->incumbent.address, value->address);
+    CSTR_COPY(s->incumbent.token, value->token);
 }
 
-/* Handles a server at the holder's address that may or may not be the holder. Only a running process renews its
+/* Handles a server at the incumbent's address that may or may not be the incumbent. Only a running process renews its
  * session, so the key decides. Returns true once it has lasted long enough, and otherwise schedules another attempt. */
-static bool wait_for_holder_session(struct membership *m)
+static bool wait_for_incumbent_session(struct membership *m)
 {
     struct etcd_session *s = &m->session;
     if (s->key_revision == 0)
         return false;
-    if (s->holder.proven_ms == 0)
-        s->holder.proven_ms = m->ctx->now_ms + HOLDER_SESSIONS * (uint64_t)m->ctx->options.session_ms;
-    if (m->ctx->now_ms >= s->holder.proven_ms)
+    if (s->incumbent.proven_ms == 0)
+        s->incumbent.proven_ms = m->ctx->now_ms + INCUMBENT_SESSIONS * (uint64_t)m->ctx->options.session_ms;
+    if (m->ctx->now_ms >= s->incumbent.proven_ms)
         return true;
     s->key_revision = 0; /* The next write succeeds only if the key has expired, and otherwise leads to a new ping. */
-    s->retry.at_ms = context_schedule_in(m->ctx, HOLDER_POLL_MS);
+    s->retry.at_ms = context_schedule_in(m->ctx, INCUMBENT_POLL_MS);
     return false;
 }
 
-/* Receives the outcome of ping_holder. Any other process rejects the holder's token, which counts as no reply. */
-static void on_holder_pinged(void *arg, int code, uint32_t lease_ms, const char *text)
+/* Receives the outcome of ping_incumbent. Any other process rejects the incumbent's token, which counts as no reply. */
+static void on_incumbent_pinged(void *arg, int code, uint32_t lease_ms, const char *text)
 {
     struct membership *m = arg;
     struct etcd_session *s = &m->session;
@@ -150,23 +150,24 @@ static void on_holder_pinged(void *arg, int code, uint32_t lease_ms, const char 
     context_wake(m->ctx);
     bool is_running = peer_has_replied(code);
     if (code == ERR_NOAUTH)
-        is_running = wait_for_holder_session(m);
+        is_running = wait_for_incumbent_session(m);
     if (!is_running)
         return;
     s->status.is_superseded = true;
-    s->status.refused_by = s->holder.address;
+    s->status.refused_by = s->incumbent.address;
 }
 
-/* Asks whether the holder of the node key still runs. A later revision of the key needs another ping. */
-static void ping_holder(struct membership *m)
+/* Asks whether the incumbent still runs. A later revision of the key needs another ping. */
+static void ping_incumbent(struct membership *m)
 {
     struct etcd_session *s = &m->session;
     struct peers *peers = m->ctx->deps.peers;
-    const struct peer_address to = {.node = m->self->name, .address = s->holder.address, .token = s->holder.token};
+    const struct peer_address to = {
+        .node = m->self->name, .address = s->incumbent.address, .token = s->incumbent.token};
     const struct proxy_request ping = {.kind = PEER_PING, .service = "", .id = "", .from = m->self->name};
-    s->holder.revision = 0;
+    s->incumbent.revision = 0;
     s->is_pending = true;
-    peers->vtable->request(peers, &to, &ping, HOLDER_PING_MS, on_holder_pinged, m);
+    peers->vtable->request(peers, &to, &ping, INCUMBENT_PING_MS, on_incumbent_pinged, m);
 }
 
 void session_reclaim_name(struct membership *m, uint64_t wall_us)
@@ -187,7 +188,7 @@ static void end_pending_call(struct membership *m, int code, const char *reason)
     if (code == 0)
         return;
     s->status.has_failed = true;
-    s->holder.proven_ms = 0; /* An outage of etcd prolongs all sessions. */
+    s->incumbent.proven_ms = 0; /* An outage of etcd prolongs all sessions. */
     retry_later(m->ctx, &s->retry);
 }
 
@@ -223,7 +224,7 @@ void session_event(struct membership *m, const struct etcd_kv *kv, const struct 
             s->fence = kv->mod_revision;
         else
             s->has_key = false;
-        note_holder(m, value);
+        note_incumbent(m, value);
     }
     handle_name_conflict(m, value->incarnation);
 }
@@ -251,8 +252,8 @@ static void on_key_differs(struct membership *m, const struct etcd_txn_result *r
         return;
     char scratch[FIELDS_SHORT_MAX];
     struct node_value value;
-    node_parse_key(kv, scratch, &value); /* An invalid key has no holder. */
-    note_holder(m, &value);
+    node_parse_key(kv, scratch, &value); /* An invalid key has no incumbent. */
+    note_incumbent(m, &value);
     timing_inherit(m, &value);
     handle_name_conflict(m, value.incarnation);
 }
@@ -283,7 +284,7 @@ static void on_key_written(void *arg, int code, const char *reason, const struct
 }
 
 /* Sends a transaction that writes this node's key, attached to the session, and its copy. If the key has changed since
- * this process last saw it, the transaction reads it instead. A process that must ask the holder also compares and
+ * this process last saw it, the transaction reads it instead. A process that must ask the incumbent also compares and
  * reads the copy. on_key_written receives the result. If out of memory, only schedules a retry. */
 static void write_node_key(struct membership *m)
 {
@@ -294,7 +295,7 @@ static void write_node_key(struct membership *m)
     m->timing.announced_ms = timing_announcement(m);
     m->is_key_outdated = false;
     node_format_own_key(m, &value);
-    size_t copy_len = context_key(m->ctx, KEY_HOLDERS, m->self->name, copy);
+    size_t copy_len = context_key(m->ctx, KEY_NODE_COPIES, m->self->name, copy);
     const struct etcd_compare compares[] = {session_compare(m, s->key_revision, key),
                                             {copy, copy_len, s->copy_revision}};
     size_t key_len = compares[0].key_len;
@@ -304,7 +305,7 @@ static void write_node_key(struct membership *m)
         {.type = ETCD_PUT, .key = copy, .key_len = copy_len, .value = text, .value_len = value.len}};
     const struct etcd_op reads[] = {{.type = ETCD_GET, .key = key, .key_len = key_len},
                                     {.type = ETCD_GET, .key = copy, .key_len = copy_len}};
-    size_t n_compared = must_ask_holder(m) ? 2 : 1;
+    size_t n_compared = must_ask_incumbent(m) ? 2 : 1;
     const struct etcd_txn txn = {.compares = compares,
                                  .n_compares = n_compared,
                                  .then = writes,
@@ -410,9 +411,9 @@ void session_begin(struct membership *m, uint64_t replica_age_ms)
         return;
     if (!context_due_or_schedule(m->ctx, s->retry.at_ms))
         return;
-    bool has_unasked_holder = s->holder.revision != 0 && s->holder.revision == claim_revision(s);
-    if (has_unasked_holder && must_ask_holder(m)) {
-        ping_holder(m);
+    bool has_unasked_incumbent = s->incumbent.revision != 0 && s->incumbent.revision == claim_revision(s);
+    if (has_unasked_incumbent && must_ask_incumbent(m)) {
+        ping_incumbent(m);
     } else if (s->lease != 0) {
         write_node_key(m);
     } else {

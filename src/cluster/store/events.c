@@ -381,8 +381,8 @@ static int apply(struct cluster_store *s, const struct etcd_kv *kv, bool is_dele
         return event_for_path(s, path, kv, is_delete, txn);
     if (ascii_has_prefix(name, KEY_NODES))
         return event_for_node(s, name + strlen(KEY_NODES), kv, is_delete);
-    if (ascii_has_prefix(name, KEY_HOLDERS))
-        return event_for_copy(s, name + strlen(KEY_HOLDERS), kv, is_delete);
+    if (ascii_has_prefix(name, KEY_NODE_COPIES))
+        return event_for_copy(s, name + strlen(KEY_NODE_COPIES), kv, is_delete);
     if (ascii_has_prefix(name, KEY_STATE KV_REACHED)) {
         event_for_reached(s, name + strlen(KEY_STATE KV_REACHED));
         return 0;

@@ -58,7 +58,7 @@ static void on_purged(void *arg, int code, const char *reason, const struct etcd
 /* Deletes the keys that a node has left behind, unless it has returned. */
 static void purge(struct cluster_store *s, const struct node *n)
 {
-    static const char *const directories[] = {KEY_HOLDERS, KEY_STATE KV_REACHED, KEY_STATE KV_DIGEST,
+    static const char *const directories[] = {KEY_NODE_COPIES, KEY_STATE KV_REACHED, KEY_STATE KV_DIGEST,
                                               KEY_STATE SENDERS_KEY};
     enum { N_KEYS = ARRAY_LEN(directories) };
     struct etcd *etcd = s->ctx->deps.etcd;

@@ -132,7 +132,7 @@ static void on_epoch_read(void *arg, int code, const char *reason, const struct 
     if (has_data && !format_verify(s, &result->kvs[0]))
         return;
     if (has_data && !session_status(s->membership)->had_key)
-        read_directory(s, KEY_HOLDERS, 0, on_copies_read);
+        read_directory(s, KEY_NODE_COPIES, 0, on_copies_read);
     else
         accept_format(s);
 }

@@ -20,11 +20,11 @@ noinst_LIBRARIES += libhealth_io.a
 libhealth_io_a_SOURCES = \
 	src/control/health/io/connect_watch.c \
 	src/control/health/io/connect_watch.h \
-	src/control/health/io/hold.c \
-	src/control/health/io/hold.h \
 	src/control/health/io/idle.c \
 	src/control/health/io/idle.h \
 	src/control/health/io/lookups.h \
+	src/control/health/io/persistent.c \
+	src/control/health/io/persistent.h \
 	src/control/health/io/probe_exchange.c \
 	src/control/health/io/probe_exchange.h \
 	src/control/health/io/probe_grpc.c \

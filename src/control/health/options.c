@@ -10,7 +10,7 @@ static int finish(const struct ini_section *s, struct config *c, struct err *e)
     const struct config_health *o = s->values;
     c->registry.options.flap_changes = o->flap_changes;
     c->registry.options.flap_window_ms = o->flap_window_ms;
-    c->registry.options.flap_hold_ms = o->flap_hold_ms;
+    c->registry.options.flap_suppress_ms = o->flap_suppress_ms;
     return 0;
 }
 
@@ -33,8 +33,8 @@ static const struct option options[] = {
      .help =
          "Period over which an instance's health changes are counted for flap suppression. The count decays gradually, "
          "by flap_changes per period. A period without suppression also halves the duration of the next suppression."},
-    {"health", "flap_hold", &option_duration, AT(flap_hold_ms), .value = "30s", .min = SECOND, .max = FLAP_HOLD_MAX_MS,
-     .sharing = OPTION_SHARED,
+    {"health", "flap_hold", &option_duration, AT(flap_suppress_ms), .value = "30s", .min = SECOND,
+     .max = FLAP_SUPPRESS_MAX_MS, .sharing = OPTION_SHARED,
      .help = "Time for which a flapping instance is first excluded from DNS responses. It doubles with each further "
              "suppression, up to 10 minutes. Afterwards, the health checks determine the instance's state again."},
     {"health", "ca_file", &option_path, AT(ca_file), .value = "", .max = PATH_BYTES, .is_fixed = true,

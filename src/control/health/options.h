@@ -8,7 +8,7 @@ struct config_health {
     uint32_t max_probes;
     struct config_network allow[CONFIG_LIST_MAX];
     size_t n_allow;
-    uint32_t flap_changes, flap_window_ms, flap_hold_ms;
+    uint32_t flap_changes, flap_window_ms, flap_suppress_ms;
     char *ca_file; /* CA certificates for TLS checks, or NULL for the system's trust store */
 };
 

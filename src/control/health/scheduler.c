@@ -401,16 +401,16 @@ void health_connection_closed(struct health *h, uint64_t hash, uint64_t now_ms)
 /* Marks the passing checks of `tag` at the service's other instances as contested, and probes them early, unless the
  * rate limit is reached. A tag such as "primary" usually has one rightful holder, so a new one casts doubt on the
  * others. */
-static void contest_tag(struct health *h, const struct instance *new_holder, const char *tag, uint64_t now_ms)
+static void contest_tag(struct health *h, const struct instance *gainer, const char *tag, uint64_t now_ms)
 {
-    struct slot_group *group = group_find(&h->groups, group_tag_hash(new_holder->service->folded, tag, h->seed));
+    struct slot_group *group = group_find(&h->groups, group_tag_hash(gainer->service->folded, tag, h->seed));
     if (group == NULL)
         return;
     if (!admit_event(group, now_ms))
         return;
     LIST_FOR_EACH (struct slot, s, &group->members, by_tag.link) {
         const struct instance *i = s->plan->instance;
-        if (i == new_holder || !is_current(s->plan))
+        if (i == gainer || !is_current(s->plan))
             continue;
         if (i->checks->states[s - s->plan->slots].status != CHECK_PASSING)
             continue;

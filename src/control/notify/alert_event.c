@@ -495,7 +495,7 @@ const struct alert_event *alert_of_state(const struct alert_tracker *tracker, co
 
 const char *alert_failure_reason(const struct alert_tracker *tracker, const struct instance *i)
 {
-    if (i->state != STATE_CRITICAL && i->state != STATE_HELD)
+    if (i->state != STATE_CRITICAL && i->state != STATE_SUPPRESSED)
         return "";
     const struct allowance *allowance = allowance_of_instance(&tracker->allowances, i);
     const struct alert_event *latest = alert_of_state(tracker, i);

@@ -245,14 +245,14 @@ static struct fair_share *share_for(struct alert_table *table, const struct aler
 }
 
 /* Charges an alert that holds no slots to the share where it now belongs or, if memory runs out, to its old one. */
-static void hold(struct alert_table *table, struct alert *alert)
+static void occupy_share(struct alert_table *table, struct alert *alert)
 {
     struct fair_share *share = share_for(table, alert->newest, !list_is_empty(&alert->evictable));
     if (share != NULL) {
         fair_put(&table->shares, alert->share);
         alert->share = share;
     }
-    fair_hold(alert->share, &alert->held, alert->newest->n_slots);
+    fair_occupy(alert->share, &alert->in_share, alert->newest->n_slots);
 }
 
 /* Moves the alert to the end of the list, as the most recently updated one. */
@@ -289,7 +289,7 @@ int alerts_add(struct alert_table *table, struct alert_record *r, struct alert *
     list_init(&alert->in_group);
     sort_into_group(alert);
     map_insert(&table->by_key, &alert->by_key, hash_bytes(key, len, table->hash_key));
-    fair_hold(alert->share, &alert->held, r->n_slots);
+    fair_occupy(alert->share, &alert->in_share, r->n_slots);
     mark_changed(table, alert);
     *out = alert;
     return 0;
@@ -297,11 +297,11 @@ int alerts_add(struct alert_table *table, struct alert_record *r, struct alert *
 
 void alerts_update(struct alert_table *table, struct alert *alert, struct alert_record *r)
 {
-    fair_release(alert->share, &alert->held, alert->newest->n_slots);
+    fair_release(alert->share, &alert->in_share, alert->newest->n_slots);
     alert_record_unref(alert->newest);
     alert->newest = r;
     sort_into_group(alert);
-    hold(table, alert);
+    occupy_share(table, alert);
     mark_changed(table, alert);
 }
 
@@ -315,8 +315,8 @@ void alerts_set_evictable(struct alert_table *table, struct alert *alert, bool i
     if (is_evictable)
         list_push(&table->evictable, &alert->evictable);
     sort_into_group(alert);
-    fair_release(alert->share, &alert->held, alert->newest->n_slots);
-    hold(table, alert);
+    fair_release(alert->share, &alert->in_share, alert->newest->n_slots);
+    occupy_share(table, alert);
 }
 
 void alerts_set_unverified(struct alert_table *table, struct alert *alert, bool is_unverified)
@@ -335,7 +335,7 @@ void alerts_remove(struct alert_table *table, struct alert *alert)
     list_remove(&alert->looping);
     if (alert->group != NULL)
         leave_group(table, alert);
-    fair_release(alert->share, &alert->held, alert->newest->n_slots);
+    fair_release(alert->share, &alert->in_share, alert->newest->n_slots);
     fair_put(&table->shares, alert->share);
     alert_record_unref(alert->newest);
     free(alert);
@@ -347,9 +347,9 @@ static bool is_unsent(const struct alert *alert)
     return has_pending_notification(alert) || (alert_is_active(alert) && alert->notified == 0);
 }
 
-static struct alert *held_alert(struct list *link)
+static struct alert *alert_in_share(struct list *link)
 {
-    return CONTAINER_OF(link, struct alert, held);
+    return CONTAINER_OF(link, struct alert, in_share);
 }
 
 /* Returns the oldest evictable alert of the token that is charged for `r`, or NULL. */
@@ -358,7 +358,7 @@ static struct alert *oldest_evictable(struct alert_table *table, const struct al
     struct fair_share *share = fair_get(&table->shares, alert_record_token(r), EVICTABLE_ALERTS);
     struct alert *oldest = NULL;
     if (share != NULL && !list_is_empty(&share->waiting))
-        oldest = held_alert(share->waiting.next);
+        oldest = alert_in_share(share->waiting.next);
     fair_put(&table->shares, share);
     return oldest;
 }
@@ -368,15 +368,15 @@ static struct alert *oldest_evictable(struct alert_table *table, const struct al
 static struct alert *choose_victim(struct alert_table *table)
 {
     struct fair_share *largest = fair_largest(&table->shares);
-    struct alert *oldest = held_alert(largest->waiting.next);
-    struct alert *newest = held_alert(largest->waiting.prev);
+    struct alert *oldest = alert_in_share(largest->waiting.next);
+    struct alert *newest = alert_in_share(largest->waiting.prev);
     if (!list_is_empty(&oldest->evictable))
         return oldest;
     struct alert *evictable = oldest_evictable(table, oldest->newest);
     if (evictable != NULL && !is_unsent(evictable))
         return evictable;
     if (newest != oldest && newest->newest->event.subject == NULL)
-        return held_alert(newest->held.prev);
+        return alert_in_share(newest->in_share.prev);
     return newest;
 }
 

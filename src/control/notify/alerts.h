@@ -50,10 +50,10 @@ struct alert_group {
 
 struct alert {
     struct map_node by_key;
-    struct list link;             /* in alert_table.all, least recently updated first */
-    struct list evictable;        /* in alert_table.evictable once resolved, or once its subject is unregistered */
-    struct list unverified;       /* in alert_table.unverified while it must be compared with the registry */
-    struct list held;             /* in `share` */
+    struct list link;       /* in alert_table.all, least recently updated first */
+    struct list evictable;  /* in alert_table.evictable once resolved, or once its subject is unregistered */
+    struct list unverified; /* in alert_table.unverified while it must be compared with the registry */
+    struct list in_share;
     struct alert_group *group;    /* NULL for an alert about the server */
     struct list in_group;         /* in one of the group's lists, or unlinked */
     uint32_t n_expected;          /* healthy instances of the service before this one failed; 0 if unknown */

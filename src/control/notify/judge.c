@@ -53,7 +53,7 @@ struct alert_update update_for(const struct occasion *o, const char *subject, en
 /* A drain counts as a removal, which resolves an alert. STATE_STARTING is a failure once the allowance is over. */
 const enum alert_kind kind_of_state[] = {
     [STATE_STARTING] = ALERT_CRITICAL, [STATE_PASSING] = ALERT_PASSING,     [STATE_WARNING] = ALERT_PASSING,
-    [STATE_CRITICAL] = ALERT_CRITICAL, [STATE_HELD] = ALERT_FLAPPING,       [STATE_LOST] = ALERT_EXPIRED,
+    [STATE_CRITICAL] = ALERT_CRITICAL, [STATE_SUPPRESSED] = ALERT_FLAPPING, [STATE_LOST] = ALERT_EXPIRED,
     [STATE_DRAINING] = ALERT_REMOVED,  [STATE_MAINTENANCE] = ALERT_REMOVED,
 };
 
@@ -105,7 +105,7 @@ void judge_instance(struct alert_tracker *tracker, const struct occasion *o, con
     }
     if (i->state == STATE_STARTING)
         update.event.reason = "its checks have no result, although its start allowance is over";
-    else if (i->state == STATE_CRITICAL || i->state == STATE_HELD)
+    else if (i->state == STATE_CRITICAL || i->state == STATE_SUPPRESSED)
         update.event.reason = reason;
     update.spec = i->spec;
     if (!o->is_quiet) /* Otherwise the other instances may not be loaded yet. */
@@ -490,7 +490,7 @@ static void judge_change(struct alert_tracker *tracker, const struct occasion *o
     const struct instance *i = x->instance;
     const struct alert_event *latest = alert_latest(tracker, o->name, i->spec->id);
     bool is_back = latest != NULL && alert_kind_is_loss(latest->kind);
-    if (i->state == STATE_CRITICAL || i->state == STATE_HELD)
+    if (i->state == STATE_CRITICAL || i->state == STATE_SUPPRESSED)
         change_health_reason(x, reason);
     judge_instance(tracker, o, i, reason);
 

@@ -12,7 +12,7 @@ struct silence {
     struct map_node by_name;
     struct list link;         /* in notify.silences */
     struct list pattern_link; /* in notify.patterns if the name is a pattern, otherwise unlinked */
-    struct list held;         /* in `share` */
+    struct list in_share;
     struct fair_share *share;
     uint32_t n_slots;
     uint64_t until_us;

@@ -57,7 +57,7 @@ void recent_events_append(struct recent_events *recent, struct alert_record *r)
     struct fair_share *share = fair_get(&recent->shares, alert_record_token(r), NULL);
     if (share == NULL)
         return;
-    fair_hold(share, &r->in_history, r->n_slots);
+    fair_occupy(share, &r->in_history, r->n_slots);
     recent->records[recent->n++] = alert_record_ref(r);
     while (recent->shares.root.running > recent->shares.limit)
         drop_one(recent);

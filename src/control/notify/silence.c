@@ -67,7 +67,7 @@ static struct silence *add(struct notify *n, const struct notify_silence *silenc
     s->n_slots = 1;
     if (is_pattern && silence->token != NULL)
         s->n_slots = PATTERN_SLOTS;
-    fair_hold(s->share, &s->held, s->n_slots);
+    fair_occupy(s->share, &s->in_share, s->n_slots);
     list_push(&n->silences, &s->link);
     map_insert(&n->silences_by_name, &s->by_name, name_hash(n, s->service));
     n->have_silences_changed = true;
@@ -82,7 +82,7 @@ static void drop(struct notify *n, struct silence *s)
     list_remove(&s->pattern_link);
     list_remove(&s->link);
     map_remove(&n->silences_by_name, &s->by_name);
-    fair_release(s->share, &s->held, s->n_slots);
+    fair_release(s->share, &s->in_share, s->n_slots);
     fair_put(&n->silence_shares, s->share);
     free(s);
     n->have_silences_changed = true;

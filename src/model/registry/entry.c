@@ -306,7 +306,7 @@ static void count_failure(struct instance *i)
         i->has_passed = true;
     else if (i->state == STATE_NONE || instance_own_state(i) == STATE_STARTING)
         i->has_passed = false;
-    bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_HELD || i->state == STATE_LOST;
+    bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_SUPPRESSED || i->state == STATE_LOST;
     bool is_failed = has_failed && i->has_passed && !instance_is_drained(i);
     i->service->n_failed += (uint32_t)is_failed - (uint32_t)i->is_failed;
     i->is_failed = is_failed;

@@ -24,7 +24,7 @@ enum instance_state {
     STATE_DRAINING,
     STATE_MAINTENANCE, /* The host is drained. This state is never stored. */
     /* Excluded from DNS by flap suppression. */
-    STATE_HELD,
+    STATE_SUPPRESSED,
     /* The lease has expired, but the store still has the instance. Only a renewal or a registration revives it. */
     STATE_LOST,
 };
@@ -115,7 +115,7 @@ struct instance_checks {
     bool is_suspected : 1;        /* See EVENT_SUSPICION. A renewal or a reply to a probe ends that. */
     uint64_t flap_ms;             /* Lease clock time at which the leaky bucket of health changes will be empty. */
     uint64_t suppressed_until_ms; /* End of the latest flap suppression on the lease clock, or 0. */
-    uint64_t movable_ms;          /* In a cluster, the end of the hold-down after a takeover, on the lease clock. */
+    uint64_t movable_ms;          /* In a cluster, the end of the cooldown after a takeover, on the lease clock. */
     uint64_t renew_by_ms;         /* When RENEW_TIMEOUT ends on the lease clock; 0 unless it is running. */
     uint32_t renew_timeout_ms;
     uint32_t min_interval_ms; /* Between regular probes, while another node owns the instance. */

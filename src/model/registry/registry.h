@@ -46,7 +46,7 @@
 #include "model/registry/served.h"
 #include "model/registry/token/token.h"
 
-#define FLAP_HOLD_MAX_MS (10 * 60 * 1000) /* The longest suppression of a flapping instance. */
+#define FLAP_SUPPRESS_MAX_MS (10 * 60 * 1000) /* The longest suppression of a flapping instance. */
 
 struct registry_options {
     uint32_t lease_default_ms, lease_min_ms, lease_max_ms;
@@ -56,7 +56,7 @@ struct registry_options {
     bool is_shared;                       /* The store is shared by a cluster. Cannot change on reload. */
     uint32_t lease_slack_ms;              /* The first value for registry_set_lease_slack. A reload ignores it. */
     uint32_t flap_changes; /* Health changes allowed per flap_window_ms before suppression; 0 disables it. */
-    uint32_t flap_window_ms, flap_hold_ms;
+    uint32_t flap_window_ms, flap_suppress_ms;
 };
 
 struct registry;

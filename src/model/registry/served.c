@@ -18,7 +18,7 @@ const struct served_rule served_rules[N_SERVED_REASONS] = {
     [REASON_DRAINING] = {"draining", false, false, "it is drained"},
     [REASON_MAINTENANCE] = {"maintenance", false, false, "its host is drained"},
     [REASON_LOST] = {"lost", false, false, "its lease was not renewed"},
-    [REASON_HELD] = {"held", false, false, "its health changes too often"},
+    [REASON_SUPPRESSED] = {"held", false, false, "its health changes too often"},
     [REASON_UNRESOLVED] = {"unresolved", false, false, "its host name has no address"},
     [REASON_STARTING] = {"starting", false, false, "its checks have not passed yet"},
     [REASON_SILENT] = {"silent", false, false, "its client is silent, and enough other instances are up"},
@@ -33,8 +33,8 @@ enum served_reason instance_own_reason(const struct instance *i)
         return REASON_MAINTENANCE;
     if (i->state == STATE_LOST)
         return REASON_LOST;
-    if (i->state == STATE_HELD)
-        return REASON_HELD;
+    if (i->state == STATE_SUPPRESSED)
+        return REASON_SUPPRESSED;
     if (i->is_unresolved)
         return REASON_UNRESOLVED;
     if (i->state == STATE_STARTING)

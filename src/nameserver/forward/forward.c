@@ -556,7 +556,7 @@ void forward_free(struct forward *f)
     if (f == NULL)
         return;
     for (uint32_t i = 0; i < f->n_pool_used; i++)
-        free(f->pool[i].held);
+        free(f->pool[i].deferred);
     forward_cache_free(f->cache);
     map_fini(&f->inflight);
     map_fini(&f->attempts);

@@ -5,7 +5,7 @@
  * NOTIMP cause an immediate retry on the next upstream, if any; the last response is passed on.
  *
  * On an ordered route, the first upstream is preferred and the later ones are spares. A spare may not know internal
- * names, so its negative response is held back while a preferred upstream can still respond.
+ * names, so its negative response is deferred while a preferred upstream can still respond.
  *
  * To spoof a response, an attacker must guess the random ID and source port (upstream.c). A socket is closed when it
  * receives too many unmatched packets that are neither late responses nor duplicates. Its queries are retried over TCP,
@@ -73,8 +73,8 @@ void forward_attempts_close(struct forward *f, struct forward_inflight *inflight
     for (size_t i = 0; i < FORWARD_OPEN_MAX; i++)
         if (inflight->attempts[i].is_open)
             attempt_close(f, &inflight->attempts[i], false);
-    free(inflight->held);
-    inflight->held = NULL;
+    free(inflight->deferred);
+    inflight->deferred = NULL;
 }
 
 /* ── sending ── */
@@ -329,26 +329,26 @@ static void cache_response(struct forward *f, const struct forward_inflight *inf
 
 /* Ends a query with the negative response that a spare (a later upstream of an ordered route) has sent, and caches it
  * briefly. If a preferred upstream has not responded to a coalesced query, probes for a forwarding loop. */
-static void complete_with_held(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
+static void complete_with_deferred(struct forward *f, struct forward_inflight *inflight, uint64_t now_ms)
 {
-    uint32_t servers = inflight->servers; /* forward_complete releases the query and its held response. */
+    uint32_t servers = inflight->servers; /* forward_complete releases the query and its deferred response. */
     bool needs_probe = inflight->is_coalesced && has_open_attempt(inflight);
     counter_add(&f->counters.answered, 1);
-    cache_response(f, inflight, inflight->held, inflight->held_len, true, now_ms);
-    memcpy(f->scratch, inflight->held, inflight->held_len);
-    forward_complete(f, inflight, f->scratch, inflight->held_len, now_ms);
+    cache_response(f, inflight, inflight->deferred, inflight->deferred_len, true, now_ms);
+    memcpy(f->scratch, inflight->deferred, inflight->deferred_len);
+    forward_complete(f, inflight, f->scratch, inflight->deferred_len, now_ms);
     if (needs_probe)
         forward_loop_probe(f, servers, now_ms);
 }
 
 /* Ends a query whose remaining upstreams have failed. The waiters get a stale cached response if there is one, else the
- * negative response that was held back from a spare upstream, and else SERVFAIL with `ede`. */
+ * deferred negative response of a spare upstream, and else SERVFAIL with `ede`. */
 static void give_up(struct forward *f, struct forward_inflight *inflight, int ede, uint64_t now_ms)
 {
-    if (inflight->held == NULL || forward_cache_has_stale(f->cache, &inflight->query, now_ms))
+    if (inflight->deferred == NULL || forward_cache_has_stale(f->cache, &inflight->query, now_ms))
         forward_fail(f, inflight, ede, now_ms);
     else
-        complete_with_held(f, inflight, now_ms);
+        complete_with_deferred(f, inflight, now_ms);
 }
 
 /* Marks the attempts whose retransmission timeout has passed, and charges each to its upstream once. */
@@ -521,15 +521,15 @@ static bool is_negative(const uint8_t *packet, size_t len)
 
 /* Keeps a copy of the negative response of upstream `spare` as a last resort, and continues the query with only the
  * upstreams that are listed before it. Returns false if out of memory. */
-static bool hold_response(struct forward *f, struct forward_inflight *inflight, uint8_t spare, const uint8_t *packet,
-                          size_t len, uint64_t now_ms)
+static bool defer_response(struct forward *f, struct forward_inflight *inflight, uint8_t spare, const uint8_t *packet,
+                           size_t len, uint64_t now_ms)
 {
-    uint8_t *held = realloc(inflight->held, len);
-    if (held == NULL)
+    uint8_t *deferred = realloc(inflight->deferred, len);
+    if (deferred == NULL)
         return false;
-    memcpy(held, packet, len);
-    inflight->held = held;
-    inflight->held_len = (uint16_t)len;
+    memcpy(deferred, packet, len);
+    inflight->deferred = deferred;
+    inflight->deferred_len = (uint16_t)len;
     inflight->servers &= servers_before(spare);
     inflight->untried &= inflight->servers;
     forward_attempt_next(f, inflight, now_ms);
@@ -555,7 +555,7 @@ static void blame_timed_out_servers(struct forward *f, const struct forward_infl
 }
 
 /* Ends the query with a usable response from `server`, and caches it. A spare (a later upstream of an ordered route)
- * may not know internal names, so its response is cached only briefly, and a negative one is held back while an earlier
+ * may not know internal names, so its response is cached only briefly, and a negative one is deferred while an earlier
  * upstream can still respond. */
 static void handle_usable(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
                           size_t len, uint64_t now_ms)
@@ -563,7 +563,7 @@ static void handle_usable(struct forward *f, struct forward_inflight *inflight, 
     forward_loop_mark_usable(f, &inflight->query, server);
     blame_timed_out_servers(f, inflight);
     if (awaits_preferred(f, inflight, server, now_ms) && is_negative(packet, len)) {
-        if (hold_response(f, inflight, server, packet, len, now_ms))
+        if (defer_response(f, inflight, server, packet, len, now_ms))
             return;
     }
     end_race(f, inflight, now_ms);
@@ -574,8 +574,8 @@ static void handle_usable(struct forward *f, struct forward_inflight *inflight, 
 }
 
 /* Handles an error response, such as SERVFAIL, from `server`. Waits for another attempt or retries if it can. Otherwise
- * ends the query with a stale or held response, or else passes on the error, which is cached as a failure if it has no
- * answer records. */
+ * ends the query with a stale or deferred response, or else passes on the error, which is cached as a failure if it has
+ * no answer records. */
 static void handle_error(struct forward *f, struct forward_inflight *inflight, uint8_t server, uint8_t *packet,
                          size_t len, uint64_t now_ms)
 {
@@ -593,7 +593,7 @@ static void handle_error(struct forward *f, struct forward_inflight *inflight, u
         return;
     }
     end_race(f, inflight, now_ms);
-    if (inflight->held != NULL || forward_cache_has_stale(f->cache, &inflight->query, now_ms)) {
+    if (inflight->deferred != NULL || forward_cache_has_stale(f->cache, &inflight->query, now_ms)) {
         give_up(f, inflight, FORWARD_NO_EDE, now_ms);
         return;
     }

@@ -146,8 +146,8 @@ struct forward_inflight {
     bool is_stale;      /* The upstreams failed, and the result is an expired cache entry. */
     bool force_tcp;     /* Spoofing is suspected, so use TCP even for UDP clients. */
     bool omits_opt;     /* An upstream has rejected EDNS. */
-    uint16_t held_len;
-    uint8_t *held; /* A spare's negative response (allocated), used if the preferred upstreams fail; or NULL. */
+    uint16_t deferred_len;
+    uint8_t *deferred; /* A spare's negative response (allocated), used if the preferred upstreams fail; or NULL. */
     struct forward_attempt attempts[FORWARD_OPEN_MAX];
 };
 

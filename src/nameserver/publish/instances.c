@@ -66,7 +66,7 @@ static void release_member(struct retired *member)
 
 void pub_member_retire(struct retire_batch *batch, struct member *m)
 {
-    retire_holder(batch, &m->retired, release_member);
+    retire_composite(batch, &m->retired, release_member);
 }
 
 /* Returns MEMBER_V4 and MEMBER_V6 for the families of all the member's addresses: default, resolved and regional. */

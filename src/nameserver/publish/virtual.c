@@ -156,7 +156,7 @@ static int collect(struct virtual_search *s, const struct pub_name *name, struct
     struct member_cursor at = {.list = pub_latest_list(name)};
     const struct served_name rules = pub_served_name(at.list, pub_head(name)->service);
     for (const struct instance *i = member_next_instance(&at); i != NULL; i = member_next_instance(&at)) {
-        out->n_holders++;
+        out->n_tag_holders++;
         if (!served_rules[instance_reason(i, rules)].is_in_name)
             continue;
         if (s->n_examined == EXAMINED_MAX)

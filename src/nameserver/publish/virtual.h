@@ -16,8 +16,8 @@ struct virtual_target {
 struct virtual_targets {
     struct virtual_target *items; /* The caller frees it. */
     size_t n;
-    uint32_t n_unusable; /* Served instances that have no port, or no ordinary address of the right family. */
-    uint32_t n_holders;  /* Instances of the name, whether or not they are served. */
+    uint32_t n_unusable;    /* Served instances that have no port, or no ordinary address of the right family. */
+    uint32_t n_tag_holders; /* Instances of the name, whether or not they are served. */
     /* For a tag, the first instances that lack it by their own answer. */
     struct ip_endpoint demoted[VIRTUAL_DEMOTED_MAX];
     size_t n_demoted;

@@ -18,8 +18,8 @@ struct admission_owner {
     enum admission_rank rank;
     uint32_t n;
     size_t bytes;
-    struct list holding; /* in admission.holders while `bytes` is not 0 */
-    struct list charged; /* its connections with bytes, in the order in which they got them */
+    struct list bytes_link; /* in admission.with_bytes while `bytes` is not 0 */
+    struct list charged;    /* its connections with bytes, in the order in which they got them */
 };
 
 static uint64_t token_id(const struct admission *a, const char *token)
@@ -73,17 +73,17 @@ void admission_charge(struct admission *a, struct admission_entry *entry, size_t
     a->bytes = a->bytes - entry->bytes + bytes;
     o->bytes = o->bytes - entry->bytes + bytes;
     entry->bytes = bytes;
-    list_remove(&o->holding);
+    list_remove(&o->bytes_link);
     if (o->bytes > 0)
-        list_push(&a->holders, &o->holding);
+        list_push(&a->with_bytes, &o->bytes_link);
 }
 
 struct admission_entry *admission_take_excess(struct admission *a)
 {
     if (a->bytes <= ADMISSION_BYTES_MAX || a->n_charged == 1)
         return NULL;
-    struct admission_owner *heaviest = CONTAINER_OF(a->holders.next, struct admission_owner, holding);
-    LIST_FOR_EACH (struct admission_owner, o, &a->holders, holding)
+    struct admission_owner *heaviest = CONTAINER_OF(a->with_bytes.next, struct admission_owner, bytes_link);
+    LIST_FOR_EACH (struct admission_owner, o, &a->with_bytes, bytes_link)
         if (o->bytes > heaviest->bytes)
             heaviest = o;
     struct admission_entry *victim = CONTAINER_OF(heaviest->charged.next, struct admission_entry, charged);
@@ -121,7 +121,7 @@ static int assign(struct admission *a, struct admission_entry *entry, enum admis
         o->rank = rank;
         list_init(&o->link);
         list_init(&o->entries);
-        list_init(&o->holding);
+        list_init(&o->bytes_link);
         list_init(&o->charged);
         map_insert(&a->owners, &o->node, id + rank);
     }
@@ -214,7 +214,7 @@ void admission_init(struct admission *a, void (*evict)(struct admission_entry *e
     for (int rank = 0; rank < N_RANKS; rank++)
         for (int i = 0; i < ADMISSION_SIZES; i++)
             list_init(&a->by_size[rank][i]);
-    list_init(&a->holders);
+    list_init(&a->with_bytes);
 }
 
 void admission_fini(struct admission *a)

@@ -41,7 +41,7 @@ struct admission {
     uint32_t n[N_RANKS];
     struct map owners;
     struct list by_size[N_RANKS][ADMISSION_SIZES]; /* owners, by the binary logarithm of their connection count */
-    struct list holders;                           /* the owners that are charged with any bytes */
+    struct list with_bytes;                        /* the owners that are charged with any bytes */
     size_t bytes;
     uint32_t n_charged; /* connections whose `bytes` is not 0 */
 };

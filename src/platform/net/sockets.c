@@ -28,7 +28,7 @@ static int make_pairs(struct sockets *s, size_t i, unsigned n_workers, struct in
         enum socket_owner owner = SOCKET_IS_OURS;
         struct listen_pair pair = {.udp = inherited_take(inherited, &s->dns[i], SOCK_DGRAM, &owner),
                                    .tcp = inherited_take(inherited, &s->dns[i], SOCK_STREAM, NULL)};
-        s->is_dns_held |= owner == SOCKET_IS_SYSTEMD;
+        s->is_dns_from_systemd |= owner == SOCKET_IS_SYSTEMD;
         if (k >= n_workers && pair.udp < 0 && pair.tcp < 0)
             return 0;
         if (add_pair(s, i) != 0) {

@@ -23,7 +23,7 @@ struct sockets {
     struct listen_pair *pairs[CONFIG_LIST_MAX]; /* pairs[i] is an owned array of n_pairs[i] socket pairs for dns[i] */
     /* At least one pair per worker. Surplus inherited sockets stay open, because the kernel sends clients to them. */
     unsigned n_pairs[CONFIG_LIST_MAX];
-    bool is_dns_held; /* systemd has passed a DNS socket, and keeps it open when this process ends. */
+    bool is_dns_from_systemd; /* systemd has passed a DNS socket, and keeps it open when this process ends. */
     struct socket_list registry, http, http_tls;
 };
 

@@ -516,7 +516,7 @@ static void do_options(struct registry_fixture *w, const struct words *a)
         else if (strcmp(a->at[i], "window") == 0)
             o->flap_window_ms = (uint32_t)script_ms(value);
         else if (strcmp(a->at[i], "hold") == 0)
-            o->flap_hold_ms = (uint32_t)script_ms(value);
+            o->flap_suppress_ms = (uint32_t)script_ms(value);
         else
             must(!"an option");
     }

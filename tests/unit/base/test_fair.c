@@ -84,7 +84,7 @@ static void largest_is_a_large_service_of_the_largest_token(void **state)
     fair_init(&q, 0, 1);
     for (unsigned i = 0; i < 4; i++) {
         shares[i] = fair_get(&q, holders[i].token, holders[i].service);
-        fair_hold(shares[i], &items[i], holders[i].n_slots);
+        fair_occupy(shares[i], &items[i], holders[i].n_slots);
     }
     assert_ptr_equal(fair_largest(&q), shares[2]);
     fair_release(shares[2], &items[2], 5);

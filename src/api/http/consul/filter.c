@@ -398,27 +398,27 @@ static bool eval_term(struct filter_parser *p)
 /* Parses terms joined by "and", and returns whether all hold for p->element. Stops early only if p->error is set. */
 static bool eval_and(struct filter_parser *p)
 {
-    bool all_hold = true;
+    bool are_all_true = true;
     do {
         if (!eval_term(p))
-            all_hold = false;
+            are_all_true = false;
         if (p->error != NULL)
             break;
     } while (consume(p, "and"));
-    return all_hold;
+    return are_all_true;
 }
 
 /* Parses operands joined by "or", and returns whether any holds for p->element. Stops early only if p->error is set. */
 static bool eval_or(struct filter_parser *p)
 {
-    bool any_holds = false;
+    bool is_any_true = false;
     do {
         if (eval_and(p))
-            any_holds = true;
+            is_any_true = true;
         if (p->error != NULL)
             break;
     } while (consume(p, "or"));
-    return any_holds;
+    return is_any_true;
 }
 
 int http_filter_check(const char *text, const struct http_selector *selectors, struct err *e)

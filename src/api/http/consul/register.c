@@ -101,14 +101,14 @@ enum http_outcome consul_fail_draft(struct http_call *call, const struct consul_
 void consul_report_conflict(const struct http_call *call, const struct instance *i)
 {
     struct http_server *s = call->server;
-    const char *holder = consul_registrant_host(s, i);
+    const char *registered_by = consul_registrant_host(s, i);
     bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_LOST;
-    if (s->on_conflict == NULL || has_failed || strcmp(holder, consul_client_host(call)) == 0)
+    if (s->on_conflict == NULL || has_failed || strcmp(registered_by, consul_client_host(call)) == 0)
         return;
     char id[HTTP_ID_MAX];
     const struct http_conflict conflict = {.service = i->service->name,
                                            .id = http_service_id(i, id),
-                                           .holder = holder,
+                                           .registered_by = registered_by,
                                            .caller = consul_client_host(call)};
     s->on_conflict(s, &conflict);
 }

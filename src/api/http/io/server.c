@@ -160,7 +160,7 @@ static void on_conflict(struct http_server *s, const struct http_conflict *c)
     const char *remedy = "if it must go, use `rollcall deregister`";
     if (warns_of_conflicts(h)) {
         snprintf(h->conflict, sizeof(h->conflict), "%s has displaced the instance of %s that %s registered", c->caller,
-                 c->service, c->holder);
+                 c->service, c->registered_by);
         h->conflict_until_ms = s->time->mono_ms + CONFLICT_SHOWN_MS;
         impact = "the instance is removed or replaced";
         remedy = "if these are different hosts, set [http] agent_per_host = yes";
@@ -168,8 +168,8 @@ static void on_conflict(struct http_server *s, const struct http_conflict *c)
         return;
     }
     if (log_admit("service", c->service))
-        log_event(LOG_LEVEL_WARN, "consul_id_conflict", "service", c->service, "id", c->id, "registered_by", c->holder,
-                  "client", c->caller, "impact", impact, "remedy", remedy, NULL);
+        log_event(LOG_LEVEL_WARN, "consul_id_conflict", "service", c->service, "id", c->id, "registered_by",
+                  c->registered_by, "client", c->caller, "impact", impact, "remedy", remedy, NULL);
 }
 
 /* ── event loop iteration ── */
@@ -205,8 +205,8 @@ void httpd_pause(struct httpd *h, bool is_paused)
 {
     h->is_paused = is_paused;
     listeners_pause(&h->listeners, is_paused);
-    while (!is_paused && !list_is_empty(&h->held)) {
-        struct exchange *x = CONTAINER_OF(h->held.next, struct exchange, queue_link);
+    while (!is_paused && !list_is_empty(&h->deferred)) {
+        struct exchange *x = CONTAINER_OF(h->deferred.next, struct exchange, queue_link);
         exchange_defer(x, x->call.is_timed_out);
     }
 }
@@ -283,7 +283,7 @@ int httpd_new(const struct http_module_deps *deps, struct httpd **out, struct er
                    &(struct listeners_callbacks){.accepted = peer_accepted, .refused = peer_refused, .arg = h});
     list_init(&h->connections);
     list_init(&h->exchanges);
-    list_init(&h->held);
+    list_init(&h->deferred);
     int rc = start_parts(h, deps->sockets->http_tls.n > 0);
     if (rc != 0) {
         httpd_free(h);

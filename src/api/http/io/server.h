@@ -52,7 +52,7 @@ void httpd_set_tokens(struct httpd *h, const struct access_tokens *tokens);
 void httpd_each_client(const struct httpd *h, access_client_fn *visit, void *arg); /* once for each connection */
 
 /* While paused, the server accepts no connections and holds requests instead of running them. Resuming schedules the
- * held requests. */
+ * deferred requests. */
 void httpd_pause(struct httpd *h, bool is_paused);
 bool httpd_is_settled(const struct httpd *h); /* true if no request awaits a result from the core */
 /* Starts a graceful shutdown after httpd_pause. Blocking queries return the current data, streams end, and each

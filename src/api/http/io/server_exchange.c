@@ -395,7 +395,7 @@ static void cancel_waits(struct exchange *x)
 }
 
 /* Called when a deferred exchange may run. Continues its stream, or else begins the request or runs its handler again.
- * While the server is paused, an exchange without a stream is held until httpd_pause releases it. */
+ * While the server is paused, an exchange without a stream is deferred until httpd_pause releases it. */
 static void on_turn(struct slice *slice)
 {
     struct exchange *x = CONTAINER_OF(slice, struct exchange, turn);
@@ -403,7 +403,7 @@ static void on_turn(struct slice *slice)
         if (pump_stream(x))
             resume(x);
     } else if (x->httpd->is_paused) {
-        list_push(&x->httpd->held, &x->queue_link);
+        list_push(&x->httpd->deferred, &x->queue_link);
     } else if (x->has_begun) {
         exchange_run(x, NULL, x->call.is_timed_out);
     } else {

@@ -54,7 +54,7 @@ struct exchange {
     struct http_waiter waiter;
     struct map_node node;   /* in httpd->pending while the core processes the event */
     struct list link;       /* in httpd->exchanges */
-    struct list queue_link; /* in httpd->held if its turn came while the server was paused */
+    struct list queue_link; /* in httpd->deferred if its turn came while the server was paused */
     struct slice turn;      /* waits to begin, to run the handler again, or to continue the stream */
     uint64_t id;            /* request ID of the pending core event, or 0 */
     struct buf body;        /* the request body; later a stream's unsent output */
@@ -89,7 +89,7 @@ struct httpd {
     struct http_connection *stepping; /* the connection whose handshake may read now */
     unsigned reads_left;              /* for `stepping` */
     struct map pending;
-    struct list connections, exchanges, held, handshaking;
+    struct list connections, exchanges, deferred, handshaking;
     uint64_t last_id;
     char conflict[ERR_TEXT_MAX]; /* the latest one between hosts that use the same Consul ID */
     uint64_t conflict_until_ms;  /* monotonic */

@@ -264,7 +264,7 @@ static void end_after_framing_error(struct conn *c)
 
 /* Returns true if a COMMAND_READS command must wait for pending replies. When none is pending, a command that needs a
  * current registry (command_must_sync) first submits an EVENT_SYNC here, and waits for its reply too. */
-static bool hold_back_read(struct conn *c, const struct command *cmd, const struct resp_request *rq)
+static bool defer_read(struct conn *c, const struct command *cmd, const struct resp_request *rq)
 {
     if (cmd == NULL || (cmd->flags & COMMAND_READS) == 0)
         return false;
@@ -278,7 +278,7 @@ static bool hold_back_read(struct conn *c, const struct command *cmd, const stru
     return !reply_fifo_is_empty(&c->pending);
 }
 
-/* Consumes the outcome of the EVENT_SYNC that hold_back_read has submitted for the current request, if any. Returns
+/* Consumes the outcome of the EVENT_SYNC that defer_read has submitted for the current request, if any. Returns
  * false if it has failed. Its error has then been written as the request's reply, so the request must not run. */
 static bool take_sync_outcome(struct conn *c)
 {
@@ -364,7 +364,7 @@ static bool try_request(struct conn *c, struct resp_request *rq, struct request_
     const struct command *cmd = command_find(&rq->args[0]);
     struct err e;
 
-    c->waits_for_replies = hold_back_read(c, cmd, rq);
+    c->waits_for_replies = defer_read(c, cmd, rq);
     if (c->waits_for_replies)
         return false;
     if (!take_turn(c, cmd, run))

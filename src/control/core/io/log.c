@@ -35,7 +35,7 @@ static const char *state_reason(const struct registry_change *x, char out[CHECKS
         return change_health_reason(x, out);
     if (new_state == STATE_LOST)
         return "lease expired, but the removal could not be written to the store";
-    if (new_state == STATE_HELD && old_state != STATE_LOST)
+    if (new_state == STATE_SUPPRESSED && old_state != STATE_LOST)
         return suppression_reason(x, out);
     if (old_state == STATE_DRAINING)
         return "DRAIN OFF";

@@ -4,7 +4,8 @@
  * name, is a CONNECT_ONLY transfer, so all types share one code path and one pool of handles.
  *
  * control/health/io/request.h builds the requests and evaluates the response. Each redirect is a further transfer
- * within the probe's timeout. A transfer closes its connection, unless control/health/io/hold.h lets it stay open.
+ * within the probe's timeout. A transfer closes its connection, unless control/health/io/persistent.h lets it stay
+ * open.
  *
  * A failure of the target is critical. A local failure (no file descriptors, ports or memory) yields CHECK_NONE,
  * because it must not take healthy instances out of service. If a reused connection is dead, libcurl retries on a new
@@ -26,9 +27,9 @@
 #include "base/list.h"
 #include "base/text/cstr.h"
 #include "control/health/io/connect_watch.h"
-#include "control/health/io/hold.h"
 #include "control/health/io/idle.h"
 #include "control/health/io/lookups.h"
+#include "control/health/io/persistent.h"
 #include "control/health/io/request.h"
 #include "control/health/io/result.h"
 #include "platform/net/curl_loop.h"
@@ -49,7 +50,7 @@ struct probe_transfer {
     CURL *easy;
     struct curl_loop *loop; /* the shard that runs this transfer */
     uint64_t probe, deadline_ms;
-    struct hold *hold;  /* NULL unless the transfer may reuse a connection and leave one open */
+    struct persistent_entry *persistent; /* NULL unless the transfer may reuse a connection and leave one open */
     long tested_status; /* 0 for a probe. A concurrency test expects this HTTP status, and has no request.spec. */
     struct connect_watch connect;
     struct compat_peer_check peer_check;
@@ -68,7 +69,7 @@ struct probe_net {
     struct ev_loop *loop;
     struct curl_loop *shards[SHARDS]; /* each shard is created on first use */
     struct idle_connections *connections;
-    struct holds holds;
+    struct persistent_pool pool;
     uint64_t seed;
     char *ca_file;
     struct tls *trust;          /* the CA certificates, or NULL until a probe needs them */
@@ -162,9 +163,9 @@ static void transfer_free(struct probe_transfer *t)
 /* Ends the use of a transfer. It is kept for a later probe, or freed if there are enough spare ones. */
 static void transfer_release(struct probe_net *n, struct probe_transfer *t)
 {
-    if (t->hold != NULL)
-        hold_cancel(t->hold);
-    t->hold = NULL;
+    if (t->persistent != NULL)
+        persistent_cancel(t->persistent);
+    t->persistent = NULL;
     t->tested_status = 0;
     connect_watch_stop(&t->connect, n->loop);
     request_fini(&t->request);
@@ -191,7 +192,7 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
         t->open_errno = errno;
         return CURL_SOCKET_BAD;
     }
-    if (t->hold != NULL && hold_add_socket(t->hold, t->fd) != 0) {
+    if (t->persistent != NULL && persistent_add_socket(t->persistent, t->fd) != 0) {
         close(t->fd);
         t->fd = -1;
         t->open_errno = ENOMEM;
@@ -211,7 +212,7 @@ static int close_socket(void *arg, curl_socket_t fd)
     if (connection_is_unanswered(fd)) /* libcurl closes a failed socket before it ends the transfer. */
         LIST_FOR_EACH (struct probe_transfer, t, &n->running, link)
             t->is_unanswered |= t->fd == fd;
-    holds_forget_socket(&n->holds, fd);
+    persistent_pool_forget_socket(&n->pool, fd);
     n->connections->n--;
     return close(fd);
 }
@@ -328,8 +329,8 @@ static bool set_connection_options(const struct probe_net *n, struct probe_trans
     long verifies_host = verifies_peer ? 2 : 0;
     long connects_only = is_connect_only(r->spec);
     long resumes_session = !connects_only && !r->spec->is_consul;
-    long is_fresh = t->hold == NULL || t->must_reconnect;
-    long closes = t->hold == NULL || idle_is_full(n->connections, r->target.has_large_token);
+    long is_fresh = t->persistent == NULL || t->must_reconnect;
+    long closes = t->persistent == NULL || idle_is_full(n->connections, r->target.has_large_token);
     return curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYPEER, verifies_peer) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_SSL_VERIFYHOST, verifies_host) == CURLE_OK &&
            curl_easy_setopt(t->easy, CURLOPT_SSL_ENABLE_ALPN, (long)!connects_only) == CURLE_OK &&
@@ -491,20 +492,20 @@ static CURLcode corrected_code(struct probe_transfer *t, CURLcode code, long htt
     return code;
 }
 
-/* ── held connections ── */
+/* ── persistent connections ── */
 
-/* Repeats the first request of the probe `t` on a second connection, as the concurrency test for its hold. The test
- * runs on its own, so it neither delays nor changes the result. It takes over the hold. */
+/* Repeats the first request of the probe `t` on a second connection, as the concurrency test for its entry. The test
+ * runs on its own, so it neither delays nor changes the result. It takes over the entry. */
 static void start_test(struct probe_net *n, const struct probe_transfer *t, long http_status)
 {
     struct probe_transfer *test = transfer_get(n);
     if (test == NULL) {
-        hold_cancel(t->hold);
+        persistent_cancel(t->persistent);
         return;
     }
     uint64_t now_ms = clock_mono_ms();
     list_push(&n->running, &test->link);
-    test->hold = t->hold;
+    test->persistent = t->persistent;
     test->tested_status = http_status;
     test->must_reconnect = true;
     test->deadline_ms = now_ms + TEST_TIMEOUT_MS;
@@ -519,28 +520,28 @@ static void start_test(struct probe_net *n, const struct probe_transfer *t, long
 
 /* A target that limits the rate gets no further request. One that has no free worker may reject a test with a status
  * such as 503. */
-static enum hold_outcome outcome_of(const struct probe_transfer *t, CURLcode code, long http_status)
+static enum persistent_outcome outcome_of(const struct probe_transfer *t, CURLcode code, long http_status)
 {
     if (code == CURLE_COULDNT_CONNECT)
-        return HOLD_REFUSED;
+        return PERSISTENT_REFUSED;
     if (code != CURLE_OK || http_status == 0)
-        return HOLD_FAILED;
+        return PERSISTENT_FAILED;
     bool is_test_rejected = t->tested_status != 0 && http_status != t->tested_status;
     if (http_status == HTTP_TOO_MANY_REQUESTS || is_test_rejected)
-        return HOLD_FAILED;
-    return HOLD_RESPONDED;
+        return PERSISTENT_FAILED;
+    return PERSISTENT_RESPONDED;
 }
 
-/* Ends the transfer's use of its hold, if it has one, and starts a concurrency test if the hold needs that. */
-static void end_hold(struct probe_net *n, struct probe_transfer *t, CURLcode code, long http_status)
+/* Ends the transfer's use of its entry, if it has one, and starts a concurrency test if the entry needs that. */
+static void end_persistent(struct probe_net *n, struct probe_transfer *t, CURLcode code, long http_status)
 {
-    if (t->hold == NULL)
+    if (t->persistent == NULL)
         return;
     curl_off_t elapsed_us = 0;
     curl_easy_getinfo(t->easy, CURLINFO_TOTAL_TIME_T, &elapsed_us);
-    if (hold_end(t->hold, outcome_of(t, code, http_status), (uint64_t)elapsed_us / 1000))
+    if (persistent_end(t->persistent, outcome_of(t, code, http_status), (uint64_t)elapsed_us / 1000))
         start_test(n, t, http_status);
-    t->hold = NULL;
+    t->persistent = NULL;
 }
 
 /* ── probes ── */
@@ -554,7 +555,7 @@ static void on_done(void *arg, CURL *easy, CURLcode code)
     curl_easy_getinfo(easy, CURLINFO_PRIVATE, &t);
     long http_status = 0;
     curl_easy_getinfo(easy, CURLINFO_RESPONSE_CODE, &http_status);
-    end_hold(n, t, code, http_status);
+    end_persistent(n, t, code, http_status);
     if (t->tested_status != 0) {
         transfer_release(n, t);
         return;
@@ -586,9 +587,9 @@ int probe_net_start(struct probe_net *n, const struct probe_job *job, const stru
         return err_set(e, ERR_NOMEM, "cannot start the request: out of memory");
     list_push(&n->running, &t->link);
     t->probe = job->probe;
-    bool may_hold = job->check_spec->is_adaptive && !is_connect_only(job->check_spec) && job->endpoint != 0;
-    if (may_hold)
-        t->hold = hold_begin(&n->holds, job->endpoint);
+    bool may_persist = job->check_spec->is_adaptive && !is_connect_only(job->check_spec) && job->endpoint != 0;
+    if (may_persist)
+        t->persistent = persistent_begin(&n->pool, job->endpoint);
     t->must_reconnect = job->must_reconnect;
     t->deadline_ms = now_ms + job->check_spec->timeout_ms;
     t->request = (struct probe_request){.spec = job->check_spec, .target = *target};
@@ -622,7 +623,7 @@ int probe_net_new(const struct prober_options *o, struct probe_net **out)
     if (o->ca_file != NULL)
         n->ca_file = strdup(o->ca_file);
     bool lacks_ca_file = o->ca_file != NULL && n->ca_file == NULL;
-    holds_init(&n->holds, o->idle);
+    persistent_pool_init(&n->pool, o->idle);
     if (lacks_ca_file) {
         probe_net_free(n);
         return ERR_NOMEM;
@@ -652,7 +653,7 @@ void probe_net_free(struct probe_net *n)
     free_all(&n->spare);
     for (size_t i = 0; i < SHARDS; i++)
         curl_loop_free(n->shards[i]);
-    holds_fini(&n->holds);
+    persistent_pool_fini(&n->pool);
     tls_free(n->trust);
     free(n->ca_file);
     free(n);

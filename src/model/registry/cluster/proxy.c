@@ -30,7 +30,7 @@
 #include "model/registry/write/start.h"
 
 #define TRIES_MAX      5
-#define HOLD_DOWN_MS   60000 /* Minimum time from a takeover until failing probes cause the next one. */
+#define COOLDOWN_MS    60000 /* Minimum time from a takeover until failing probes cause the next one. */
 #define REPORT_WAIT_MS 2000  /* An agent sends newer results to another node after 2.5 s. */
 #define WAIT_MS        5000  /* Maximum queueing time of a request. By then the client has probably timed out. */
 
@@ -87,8 +87,8 @@ static bool keeps_owner(const struct op *op, uint64_t now_ms)
     enum instance_state state = instance_stored_state(i);
     if (state == STATE_LOST)
         return false;
-    bool is_held_down = i->checks != NULL && now_ms < i->checks->movable_ms;
-    return state != STATE_CRITICAL || is_held_down;
+    bool is_cooling_down = i->checks != NULL && now_ms < i->checks->movable_ms;
+    return state != STATE_CRITICAL || is_cooling_down;
 }
 
 /* Renews another node's lease through the store: writes the instance unchanged, upon which its owner restarts the
@@ -332,7 +332,7 @@ static void apply_committed(struct registry *r, struct op *op, const struct stor
 }
 
 /* Applies a committed put, which makes this node the owner unless the instance is bound to another. After a takeover,
- * it starts the local checks and bars the next takeover for HOLD_DOWN_MS. Returns true, without a reply, if the request
+ * it starts the local checks and bars the next takeover for COOLDOWN_MS. Returns true, without a reply, if the request
  * must be restarted: a REPORT, whose write only took ownership, or any request on a paused node. */
 static bool commit_put(struct registry *r, struct op *op, const struct store_update *update, uint64_t now_ms,
                        struct effects *out)
@@ -357,7 +357,7 @@ static bool commit_put(struct registry *r, struct op *op, const struct store_upd
         overdue_adopt(e, previous);
     }
     if (is_takeover && e->pub.checks != NULL)
-        e->pub.checks->movable_ms = now_ms + HOLD_DOWN_MS;
+        e->pub.checks->movable_ms = now_ms + COOLDOWN_MS;
     return must_restart;
 }
 

@@ -53,7 +53,7 @@ static bool is_working(const struct instance *i)
     return instance_grade(i) == GRADE_UP;
 }
 
-static bool has_other_holder(const struct instance *i, const char *tag)
+static bool has_other_tag_holder(const struct instance *i, const char *tag)
 {
     unsigned n_seen = 0;
     LIST_FOR_EACH (const struct instance, other, &i->service->ordered, link) {
@@ -77,7 +77,7 @@ bool check_tags_are_spared(const struct instance *i, size_t k, uint64_t now_ms)
     for (size_t other = 0; other < checks->n; other++) /* The timeouts may date from before a recovery. */
         if (!checks->specs[other].has_tag)
             since_ms = MAX(since_ms, checks->states[other].since_ms);
-    return now_ms - since_ms < GRADE_PATIENCE_MS && !has_other_holder(i, check_tag(&checks->specs[k], text));
+    return now_ms - since_ms < GRADE_PATIENCE_MS && !has_other_tag_holder(i, check_tag(&checks->specs[k], text));
 }
 
 void check_tags_add_borrowed(const struct entry *e, const struct instance_spec *spec, char tags[CHECK_TAGS_SIZE])

@@ -122,7 +122,7 @@ struct verdict entry_health(const struct entry *e, uint64_t now_ms)
     const struct evidence ev = evidence_collect(&e->pub, now_ms);
     const struct verdict v = evidence_verdict(&ev);
     if (v.state != STATE_STARTING && entry_is_suppressed(e, now_ms))
-        return plain_verdict(STATE_HELD);
+        return plain_verdict(STATE_SUPPRESSED);
     return v;
 }
 
@@ -131,7 +131,7 @@ static bool is_recovery(enum instance_state from, enum instance_state to)
 {
     if (from == STATE_WARNING)
         return to == STATE_PASSING;
-    bool has_failed = from == STATE_CRITICAL || from == STATE_HELD;
+    bool has_failed = from == STATE_CRITICAL || from == STATE_SUPPRESSED;
     return has_failed && instance_state_is_healthy(to);
 }
 

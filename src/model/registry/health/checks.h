@@ -12,7 +12,7 @@ int checks_alloc(const struct instance_spec *d, struct instance_checks **out) MU
  * that a probe result must have to be accepted. */
 void checks_attach(struct instance_checks *checks, struct instance_spec *owner, uint32_t epoch);
 /* Gives `checks` to the entry, frees its old checks, and counts a check change of the service. The probe schedule, the
- * flap suppression state and the takeover hold-down carry over. */
+ * flap suppression state and the takeover cooldown carry over. */
 void checks_replace(struct entry *e, struct instance_checks *checks);
 /* Removes all checks, and resets flap suppression and RENEW_TIMEOUT. The struct stays allocated, because the probe
  * scheduler still needs its `health` pointer. Accepts NULL. */

@@ -54,8 +54,8 @@ static void suppress(struct instance_checks *c, const struct registry_options *o
 {
     uint64_t quiet_windows = (now_ms - c->suppressed_until_ms) / o->flap_window_ms;
     c->n_suppressions -= (uint8_t)MIN(quiet_windows, c->n_suppressions);
-    uint64_t ms = (uint64_t)o->flap_hold_ms << c->n_suppressions;
-    c->suppressed_until_ms = now_ms + MIN(ms, FLAP_HOLD_MAX_MS);
+    uint64_t ms = (uint64_t)o->flap_suppress_ms << c->n_suppressions;
+    c->suppressed_until_ms = now_ms + MIN(ms, FLAP_SUPPRESS_MAX_MS);
     if (c->n_suppressions < DOUBLINGS_MAX)
         c->n_suppressions++;
 }
@@ -74,5 +74,5 @@ struct verdict flap_next_verdict(struct registry *r, struct entry *e, uint64_t n
         return next;
     suppress(e->pub.checks, o, now_ms);
     r->counts.suppressions++;
-    return plain_verdict(STATE_HELD);
+    return plain_verdict(STATE_SUPPRESSED);
 }

@@ -13,7 +13,7 @@ static inline bool entry_is_suppressed(const struct entry *e, uint64_t now_ms)
 
 /* Returns the verdict to write next, which is normally entry_desired_verdict. If flap suppression is enabled, it counts
  * a change that takes the instance out of its service's name or back; after too many, it starts a suppression and
- * returns STATE_HELD. */
+ * returns STATE_SUPPRESSED. */
 struct verdict flap_next_verdict(struct registry *r, struct entry *e, uint64_t now_ms);
 
 #endif

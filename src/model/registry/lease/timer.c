@@ -21,7 +21,7 @@ uint64_t instance_state_end_ms(const struct instance *i)
     if (i->state == STATE_LOST)
         return instance_end_ms(i);
     bool has_local_checks = i->checks != NULL && i->owner == NULL;
-    if (i->state == STATE_HELD && has_local_checks)
+    if (i->state == STATE_SUPPRESSED && has_local_checks)
         return i->checks->suppressed_until_ms;
     return UINT64_MAX;
 }

@@ -19,7 +19,7 @@ enum {
 #define HEALTH_WRITING_MAX    (1024 * 1024) /* Further health changes of large instances wait for those in flight. */
 
 /* The client of a request, if its token has a quota. */
-struct quota_holder {
+struct quota_subject {
     struct account *account;
     struct quota quota;
 };
@@ -31,7 +31,7 @@ void registry_set_quotas(struct registry *r, quota_lookup_fn *fn, void *arg)
 }
 
 /* Returns false if the actor, which may be NULL or empty, has no quota, or if there is no memory for its account. */
-static bool find_writer(struct registry *r, const struct actor *actor, struct quota_holder *out)
+static bool find_writer(struct registry *r, const struct actor *actor, struct quota_subject *out)
 {
     const char *token = actor_token(actor);
     if (token[0] == '\0' || !accounts_quota(&r->accounts, token, &out->quota))
@@ -70,7 +70,7 @@ static void bucket_add(struct write_bucket *b, const struct quota *q, uint64_t b
 }
 
 /* Returns ERR_QUOTA if the bucket and the writes in flight amount to `n_bursts`. */
-static int check_rate(const struct quota_holder *w, unsigned n_bursts, uint64_t now_ms, struct err *x)
+static int check_rate(const struct quota_subject *w, unsigned n_bursts, uint64_t now_ms, struct err *x)
 {
     struct account *a = w->account;
     leak(&a->requests, &w->quota, now_ms);
@@ -87,7 +87,7 @@ static int check_rate(const struct quota_holder *w, unsigned n_bursts, uint64_t 
 }
 
 /* Adds a committed write to the bucket. */
-static void fill(const struct quota_holder *w, uint64_t bytes, uint64_t now_ms)
+static void fill(const struct quota_subject *w, uint64_t bytes, uint64_t now_ms)
 {
     bucket_add(&w->account->requests, &w->quota, bytes, now_ms);
     w->account->written_bytes += bytes;
@@ -95,21 +95,21 @@ static void fill(const struct quota_holder *w, uint64_t bytes, uint64_t now_ms)
 
 void quota_count_write(struct registry *r, const struct actor *actor, const struct instance_spec *spec, uint64_t now_ms)
 {
-    struct quota_holder w;
+    struct quota_subject w;
     if (find_writer(r, actor, &w))
         fill(&w, storage_of_record(spec), now_ms);
 }
 
 void quota_count_value(struct registry *r, const struct actor *actor, size_t len, uint64_t now_ms)
 {
-    struct quota_holder w;
+    struct quota_subject w;
     if (find_writer(r, actor, &w))
         fill(&w, RECORD_BYTES + len, now_ms);
 }
 
 int quota_admit_change(struct registry *r, const struct actor *actor, uint64_t now_ms, struct err *x)
 {
-    struct quota_holder w;
+    struct quota_subject w;
     if (!find_writer(r, actor, &w))
         return 0;
     return check_rate(&w, CHANGE_BURSTS, now_ms, x);
@@ -117,7 +117,7 @@ int quota_admit_change(struct registry *r, const struct actor *actor, uint64_t n
 
 int quota_admit_recovery(struct registry *r, const struct actor *actor, uint64_t now_ms, struct err *x)
 {
-    struct quota_holder w;
+    struct quota_subject w;
     if (!find_writer(r, actor, &w))
         return 0;
     return check_rate(&w, RECOVERY_BURSTS, now_ms, x);
@@ -126,7 +126,7 @@ int quota_admit_recovery(struct registry *r, const struct actor *actor, uint64_t
 /* ── health changes ── */
 
 /* Returns false unless the author of the instance has a quota. */
-static bool find_author(const struct accounts *all, const struct instance_spec *spec, struct quota_holder *out)
+static bool find_author(const struct accounts *all, const struct instance_spec *spec, struct quota_subject *out)
 {
     if (spec->is_by_admin)
         return false;
@@ -143,7 +143,7 @@ static uint64_t health_bytes(const struct instance_spec *spec)
     return bytes - MIN(bytes, ORDINARY_RECORD_BYTES);
 }
 
-static bool is_postponing(const struct quota_holder *author, uint64_t now_ms)
+static bool is_postponing(const struct quota_subject *author, uint64_t now_ms)
 {
     uint64_t level = bucket_level(&author->account->health, &author->quota, now_ms);
     return level >= RECOVERY_BURSTS * burst_millibytes(&author->quota);
@@ -151,7 +151,7 @@ static bool is_postponing(const struct quota_holder *author, uint64_t now_ms)
 
 void quota_count_health(struct registry *r, const struct instance_spec *spec, uint64_t now_ms)
 {
-    struct quota_holder author;
+    struct quota_subject author;
     uint64_t bytes = health_bytes(spec);
     if (bytes == 0 || !find_author(&r->accounts, spec, &author))
         return;
@@ -167,7 +167,7 @@ void quota_count_health(struct registry *r, const struct instance_spec *spec, ui
 bool quota_postpones_recovery(const struct entry *e, uint64_t now_ms)
 {
     const struct accounts *all = &service_of(e)->registry->accounts;
-    struct quota_holder author;
+    struct quota_subject author;
     if (now_ms >= all->postponing_until_ms) /* the usual case, which needs no lookup */
         return false;
     if (!find_author(all, e->pub.spec, &author) || !is_postponing(&author, now_ms))
@@ -187,7 +187,7 @@ bool quota_paces_health(const struct entry *e)
 static void reserve_health(struct registry *r, struct op *op)
 {
     const struct instance_spec *spec = op->entry->pub.spec;
-    struct quota_holder author;
+    struct quota_subject author;
     uint64_t bytes = health_bytes(spec);
     if (bytes == 0 || !find_author(&r->accounts, spec, &author))
         return;
@@ -231,7 +231,7 @@ static uint64_t replaced_bytes(const struct account *a, const struct entry *e)
 }
 
 /* Returns ERR_QUOTA if the REGISTER would increase the writer's storage to more than `limit` bytes. */
-static int check_storage(struct registry *r, const struct quota_holder *w, const struct op *op, uint64_t limit,
+static int check_storage(struct registry *r, const struct quota_subject *w, const struct op *op, uint64_t limit,
                          struct err *x)
 {
     struct account *a = w->account;
@@ -252,7 +252,7 @@ static int check_storage(struct registry *r, const struct quota_holder *w, const
 
 int quota_admit_registration(struct registry *r, const struct op *op, uint64_t now_ms, struct err *x)
 {
-    struct quota_holder w;
+    struct quota_subject w;
     if (!find_writer(r, &op->actor, &w) || is_renewal(op))
         return 0;
     uint64_t storage_limit = w.quota.storage_bytes;
@@ -269,7 +269,7 @@ int quota_admit_registration(struct registry *r, const struct op *op, uint64_t n
 
 int quota_admit_waiting(struct registry *r, struct op *op, uint64_t now_ms, struct err *x)
 {
-    struct quota_holder w;
+    struct quota_subject w;
     if (!find_writer(r, &op->actor, &w))
         return 0;
     if (is_renewal(op)) {
@@ -325,30 +325,30 @@ static bool is_requested_change(const struct op *op)
 
 void quota_reserve(struct registry *r, struct op *op)
 {
-    struct quota_reservation *held = &op->reservation;
+    struct quota_reservation *reserved = &op->reservation;
     const struct entry *e = op->entry;
-    struct quota_holder w;
+    struct quota_subject w;
     if (op->cause == OP_STATE)
         reserve_health(r, op);
     if (!find_writer(r, &op->actor, &w) || !is_requested_change(op))
         return;
     const struct instance_spec *spec = op->spec != NULL ? op->spec : e->pub.spec;
-    held->writer = w.account;
-    held->write_bytes = (uint32_t)storage_of_record(spec);
-    held->writer->writing_bytes += held->write_bytes;
+    reserved->writer = w.account;
+    reserved->write_bytes = (uint32_t)storage_of_record(spec);
+    reserved->writer->writing_bytes += reserved->write_bytes;
     if (op->cause != OP_REGISTER)
         return;
-    held->author = account_get(&r->accounts, spec_token(spec));
-    if (held->author == NULL)
+    reserved->author = account_get(&r->accounts, spec_token(spec));
+    if (reserved->author == NULL)
         return;
     storage_charge(&r->accounts, e->pub.service->folded, spec);
-    held->replaced_bytes = (uint32_t)replaced_bytes(held->author, e);
-    held->author->replaced_bytes += held->replaced_bytes;
+    reserved->replaced_bytes = (uint32_t)replaced_bytes(reserved->author, e);
+    reserved->author->replaced_bytes += reserved->replaced_bytes;
 }
 
 void quota_commit(struct registry *r, const struct op *op, uint64_t now_ms)
 {
-    struct quota_holder w = {.account = op->reservation.writer};
+    struct quota_subject w = {.account = op->reservation.writer};
     bool is_request = w.account != NULL && !op->reservation.is_health;
     if (is_request && accounts_quota(&r->accounts, w.account->token, &w.quota))
         fill(&w, op->reservation.write_bytes, now_ms);
@@ -356,16 +356,16 @@ void quota_commit(struct registry *r, const struct op *op, uint64_t now_ms)
 
 void quota_unreserve(struct registry *r, struct op *op)
 {
-    struct quota_reservation *held = &op->reservation;
-    if (held->writer == NULL)
+    struct quota_reservation *reserved = &op->reservation;
+    if (reserved->writer == NULL)
         return;
-    if (held->is_health)
-        held->writer->health_writing_bytes -= held->write_bytes;
+    if (reserved->is_health)
+        reserved->writer->health_writing_bytes -= reserved->write_bytes;
     else
-        held->writer->writing_bytes -= held->write_bytes;
-    if (held->author != NULL) {
+        reserved->writer->writing_bytes -= reserved->write_bytes;
+    if (reserved->author != NULL) {
         storage_release(&r->accounts, op->entry->pub.service->folded, op->spec);
-        held->author->replaced_bytes -= held->replaced_bytes;
+        reserved->author->replaced_bytes -= reserved->replaced_bytes;
     }
-    *held = (struct quota_reservation){0};
+    *reserved = (struct quota_reservation){0};
 }

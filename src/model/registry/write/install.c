@@ -140,7 +140,7 @@ struct verdict entry_verdict_with(const struct entry *e, struct instance_spec *s
     }
     const struct verdict v = evidence_verdict(&ev);
     if (v.state != STATE_STARTING && entry_is_suppressed(e, now_ms))
-        return plain_verdict(STATE_HELD);
+        return plain_verdict(STATE_SUPPRESSED);
     return v;
 }
 

@@ -162,7 +162,7 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
     to->report = op->report;
     to->has_lost_address = instance_has_lost_address(i, to->spec);
     to->prefers_takeover = op->kind == STORE_PROXY && is_timed_renewal(op);
-    if (op->kind == STORE_STATE && (op->verdict.state == STATE_CRITICAL || op->verdict.state == STATE_HELD))
+    if (op->kind == STORE_STATE && (op->verdict.state == STATE_CRITICAL || op->verdict.state == STATE_SUPPRESSED))
         to->checks = i->checks;
 }
 

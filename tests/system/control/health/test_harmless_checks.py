@@ -16,7 +16,7 @@ from http_target import HttpTarget
 from listing import alerts, check, listed, state
 from waiting import sometimes, wait_until
 
-PROMPT_S = 0.5  # A concurrency test blocks a server for 0.1 s, and a held connection would for seconds.
+PROMPT_S = 0.5  # A concurrency test blocks a server for 0.1 s, and an idle connection would for seconds.
 
 
 class BlockingServer(HTTPServer):

@@ -172,7 +172,7 @@ static void many_changes_are_read_in_one_request(void **state)
     buf_fini(&items);
 }
 
-static void targets_are_held_for_30_s_after_a_reconnection(void **state)
+static void targets_are_retained_for_30_s_after_a_reconnection(void **state)
 {
     change(NULL, WEB ONE "," DB TWO ",virtual.empty 198.18.0.3:80");
     virtual_connected(&f.table, &f.client);
@@ -274,7 +274,7 @@ int main(void)
         TEST(only_the_service_that_has_changed_is_read),
         TEST(an_address_that_the_server_lacks_is_gone_within_a_minute),
         TEST(many_changes_are_read_in_one_request),
-        TEST(targets_are_held_for_30_s_after_a_reconnection),
+        TEST(targets_are_retained_for_30_s_after_a_reconnection),
         TEST(invalid_replies_leave_the_table_unchanged),
         TEST(omissions_are_reported_once),
         TEST(a_new_address_of_the_host_requires_new_rules),

@@ -1,7 +1,7 @@
 unit_tests += \
 	tests/unit/control/health/test_guard \
-	tests/unit/control/health/test_hold \
 	tests/unit/control/health/test_options \
+	tests/unit/control/health/test_persistent \
 	tests/unit/control/health/test_probe_grpc \
 	tests/unit/control/health/test_probe_net \
 	tests/unit/control/health/test_probe_script \
@@ -21,7 +21,7 @@ tests_unit_control_health_test_probe_script_LDFLAGS = $(WRAP_HEAP)
 tests_unit_control_health_test_scheduler_SOURCES = tests/unit/control/health/test_scheduler.c $(heap)
 tests_unit_control_health_test_scheduler_LDFLAGS = $(WRAP_HEAP)
 tests_unit_control_health_test_options_SOURCES = tests/unit/control/health/test_options.c $(config_fixture)
-tests_unit_control_health_test_hold_SOURCES = tests/unit/control/health/test_hold.c $(heap) \
+tests_unit_control_health_test_persistent_SOURCES = tests/unit/control/health/test_persistent.c $(heap) \
 	$(virtual_timers)
-tests_unit_control_health_test_hold_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
-tests_unit_control_health_test_hold_LDFLAGS = $(WRAP_HEAP) $(WRAP_TIMERS)
+tests_unit_control_health_test_persistent_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
+tests_unit_control_health_test_persistent_LDFLAGS = $(WRAP_HEAP) $(WRAP_TIMERS)

@@ -27,7 +27,7 @@ static void the_registry_receives_the_flap_options(void **state)
     struct config *c = config_accept("[health]\nflap_changes = 3\nflap_window = 20s\nflap_hold = 4s\n");
     assert_int_equal(c->registry.options.flap_changes, 3);
     assert_int_equal(c->registry.options.flap_window_ms, 20000);
-    assert_int_equal(c->registry.options.flap_hold_ms, 4000);
+    assert_int_equal(c->registry.options.flap_suppress_ms, 4000);
     config_free(c);
 }
 

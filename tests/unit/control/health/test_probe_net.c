@@ -73,7 +73,7 @@ static struct check_spec adaptive(const char *path)
 }
 
 /* Runs the first probe of an adaptive check, and waits until the concurrency test has replaced its connection. */
-static void hold_a_connection(struct fixture *f, const struct http_target *target)
+static void keep_a_connection(struct fixture *f, const struct http_target *target)
 {
     fixture_expect(&f->probes, adaptive("/ok"), CHECK_PASSING, "HTTP 200");
     while (http_target_requests(target) < 2)
@@ -233,7 +233,7 @@ static void http_endless_body_passes_on_status(void **state)
 static void http_connections_are_reused(void **state)
 {
     struct fixture *f = *state;
-    hold_a_connection(f, f->target);
+    keep_a_connection(f, f->target);
     for (int i = 0; i < 5; i++)
         fixture_expect(&f->probes, adaptive(i % 2 ? "/500" : "/ok"), i % 2 ? CHECK_CRITICAL : CHECK_PASSING,
                        i % 2 ? "HTTP 500, expected 2xx" : "HTTP 200");
@@ -241,7 +241,7 @@ static void http_connections_are_reused(void **state)
     assert_int_equal(http_target_connections(f->target), 2);
 }
 
-static void http_with_fixed_timing_holds_no_connection(void **state)
+static void http_with_fixed_timing_keeps_no_connection(void **state)
 {
     struct fixture *f = *state;
     for (int i = 0; i < 3; i++)
@@ -259,7 +259,7 @@ static void http_connections_to_many_targets_are_reused(void **state)
         targets[i] = http_target_new(f->probes.loop, AF_INET);
     for (int i = 0; i < 25; i++) {
         f->probes.spec->port = http_target_port(targets[i]);
-        hold_a_connection(f, targets[i]);
+        keep_a_connection(f, targets[i]);
     }
     for (int i = 0; i < 25; i++) {
         f->probes.spec->port = http_target_port(targets[i]);
@@ -276,7 +276,7 @@ static void http_connections_to_many_targets_are_reused(void **state)
 static void http_closed_connection_is_reopened(void **state)
 {
     struct fixture *f = *state;
-    hold_a_connection(f, f->target);
+    keep_a_connection(f, f->target);
     for (int i = 0; i < 3; i++)
         fixture_expect(&f->probes, adaptive("/close"), CHECK_PASSING, "HTTP 200");
     assert_true(http_target_connections(f->target) >= 2 + 2); /* New connections may be tested too. */
@@ -402,7 +402,7 @@ static void connect_timeout_does_not_limit_the_response(void **state)
 static void closed_connection_is_reported(void **state)
 {
     struct fixture *f = *state;
-    hold_a_connection(f, f->target);
+    keep_a_connection(f, f->target);
     fixture_expect(&f->probes, adaptive("/ok"), CHECK_PASSING, "HTTP 200");
     fixture_expect(&f->probes, tcp(0), CHECK_PASSING, "connected");
     assert_int_equal(f->probes.n_closed, 0);
@@ -508,7 +508,7 @@ static void host_names_are_resolved(void **state)
 static void denied_probe_sends_nothing_on_an_open_connection(void **state)
 {
     struct fixture *f = *state;
-    hold_a_connection(f, f->target);
+    keep_a_connection(f, f->target);
     f->probes.spec->is_by_admin = false;
     const struct fixture_result *r = fixture_probe(&f->probes, adaptive("/ok"));
     assert_non_null(strstr(r->output, "denied: "));
@@ -730,7 +730,7 @@ int main(void)
         TEST(http_refused_connection_is_critical),
         TEST(http_endless_body_passes_on_status),
         TEST(http_connections_are_reused),
-        TEST(http_with_fixed_timing_holds_no_connection),
+        TEST(http_with_fixed_timing_keeps_no_connection),
         TEST(http_connections_to_many_targets_are_reused),
         TEST(http_closed_connection_is_reopened),
         TEST(http_concurrency_tests_are_limited),

@@ -384,7 +384,7 @@ static void postponed_recovery_outlasts_flap_suppression(void **state)
     run_large("register web b 10.0.0.1 80" PROBE(""));
     run("probe web b 0 passing");
     run("at 30s");
-    assert_int_equal(state_of("a"), STATE_HELD);
+    assert_int_equal(state_of("a"), STATE_SUPPRESSED);
     quota.bytes_per_s = QUOTA_MAX;
     run("at 32s");
     assert_int_equal(state_of("a"), STATE_PASSING);

@@ -541,7 +541,7 @@ static void first_reason_that_applies_is_given(void **state)
         {STATE_DRAINING, true, {.is_hidden = false}, REASON_DRAINING},
         {STATE_MAINTENANCE, true, {.is_hidden = false}, REASON_MAINTENANCE},
         {STATE_LOST, true, {.is_hidden = false}, REASON_LOST},
-        {STATE_HELD, true, {.is_hidden = false}, REASON_HELD},
+        {STATE_SUPPRESSED, true, {.is_hidden = false}, REASON_SUPPRESSED},
         {STATE_PASSING, true, {.ignores_health = true}, REASON_UNRESOLVED},
         {STATE_STARTING, false, {.is_hidden = false}, REASON_STARTING},
     };

@@ -149,11 +149,11 @@ static void fastest_upstream_of_an_unordered_route_is_no_spare(void **state)
     assert_true(upstreams_resolve(&u, "www A", 0));
 }
 
-static void only_negative_responses_are_held(void **state)
+static void only_negative_responses_are_deferred(void **state)
 {
     static const struct {
         const char *response;
-        bool is_held;
+        bool is_deferred;
     } cases[] = {
         {"NOERROR | www A 10.0.0.2", false}, {"NOERROR tc", false},
         {"NOERROR | | . SOA", true},         {"NOERROR | www CNAME cdn", true},
@@ -166,11 +166,11 @@ static void only_negative_responses_are_held(void **state)
         u.servers[0].is_unresponsive = true;
         upstreams_script(&u, 'b', "www A", cases[i].response);
         resolve("www", 1100);
-        assert_int_equal(u.n_responses == 0, cases[i].is_held);
+        assert_int_equal(u.n_responses == 0, cases[i].is_deferred);
     }
 }
 
-static void held_response_is_used_at_the_timeout_and_cached_briefly(void **state)
+static void deferred_response_is_used_at_the_timeout_and_cached_briefly(void **state)
 {
     setup(3);
     u.servers[0].is_unresponsive = true;
@@ -185,7 +185,7 @@ static void held_response_is_used_at_the_timeout_and_cached_briefly(void **state
     assert_false(upstreams_resolve(&u, "www A", 0));
 }
 
-static void stale_response_takes_precedence_over_a_held_one(void **state)
+static void stale_response_takes_precedence_over_a_deferred_one(void **state)
 {
     setup(2);
     u.o.stale_ms = 3600000;
@@ -199,7 +199,7 @@ static void stale_response_takes_precedence_over_a_held_one(void **state)
 }
 
 /* The preferred upstream may be waiting for this server, while the spare hides the failure. */
-static void held_response_to_a_coalesced_query_starts_a_loop_probe(void **state)
+static void deferred_response_to_a_coalesced_query_starts_a_loop_probe(void **state)
 {
     setup(2);
     u.o.loop_token = 1;
@@ -250,10 +250,10 @@ int main(void)
         TEST(preferred_upstream_gets_a_quarter_of_a_short_timeout),
         TEST(only_responses_of_spares_expire_after_five_seconds),
         TEST(fastest_upstream_of_an_unordered_route_is_no_spare),
-        TEST(only_negative_responses_are_held),
-        TEST(held_response_is_used_at_the_timeout_and_cached_briefly),
-        TEST(stale_response_takes_precedence_over_a_held_one),
-        TEST(held_response_to_a_coalesced_query_starts_a_loop_probe),
+        TEST(only_negative_responses_are_deferred),
+        TEST(deferred_response_is_used_at_the_timeout_and_cached_briefly),
+        TEST(stale_response_takes_precedence_over_a_deferred_one),
+        TEST(deferred_response_to_a_coalesced_query_starts_a_loop_probe),
         TEST(upstream_with_timeouts_is_awaited_until_it_has_long_been_unresponsive),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "control/health/io/hold.h"
+#include "control/health/io/persistent.h"
 #include "tests/lib/c/heap.h"
 #include "tests/lib/c/virtual_timers.h"
 
@@ -18,7 +18,7 @@
 
 static struct {
     struct idle_connections idle;
-    struct holds holds;
+    struct persistent_pool pool;
     struct {
         int ours, theirs;
     } connections[CONNECTIONS_MAX];
@@ -41,13 +41,13 @@ static int setup(void **state)
     f.n_blocks = heap_live();
     virtual_timers_reset(100 * MINUTE_MS);
     idle_init(&f.idle, &(struct prober_options){.loop = ev_loop_new(0), .closed = on_closed});
-    holds_init(&f.holds, &f.idle);
+    persistent_pool_init(&f.pool, &f.idle);
     return 0;
 }
 
 static int teardown(void **state)
 {
-    holds_fini(&f.holds);
+    persistent_pool_fini(&f.pool);
     idle_fini(&f.idle);
     ev_loop_destroy(f.idle.loop);
     assert_int_equal(heap_live(), f.n_blocks);
@@ -60,16 +60,16 @@ static int teardown(void **state)
 }
 
 /* Returns the number of a new connection. */
-static int open_connection(struct hold *h)
+static int open_connection(struct persistent_entry *entry)
 {
     int fds[2];
-    assert_non_null(h);
+    assert_non_null(entry);
     assert_true(f.n < CONNECTIONS_MAX);
     assert_int_equal(socketpair(AF_UNIX, SOCK_STREAM, 0, fds), 0);
     f.connections[f.n].ours = fds[0];
     f.connections[f.n].theirs = fds[1];
     f.n++;
-    assert_int_equal(hold_add_socket(h, fds[0]), 0);
+    assert_int_equal(persistent_add_socket(entry, fds[0]), 0);
     return f.n - 1;
 }
 
@@ -80,139 +80,139 @@ static bool is_open(int i)
     return !has_ended;
 }
 
-static struct hold *begin(void)
+static struct persistent_entry *begin(void)
 {
-    return hold_begin(&f.holds, ENDPOINT);
+    return persistent_begin(&f.pool, ENDPOINT);
 }
 
 /* Runs a probe on a new connection, which must ask for a test. */
-static struct hold *begin_test(uint64_t elapsed_ms)
+static struct persistent_entry *begin_test(uint64_t elapsed_ms)
 {
-    struct hold *h = begin();
-    open_connection(h);
-    assert_true(hold_end(h, HOLD_RESPONDED, elapsed_ms));
-    return h;
+    struct persistent_entry *entry = begin();
+    open_connection(entry);
+    assert_true(persistent_end(entry, PERSISTENT_RESPONDED, elapsed_ms));
+    return entry;
 }
 
-/* Returns the number of the connection that is held after a successful test. */
+/* Returns the number of the connection that is kept after a successful test. */
 static int pass_test(void)
 {
-    struct hold *h = begin_test(0);
-    int second = open_connection(h);
-    assert_false(hold_end(h, HOLD_RESPONDED, 0));
+    struct persistent_entry *entry = begin_test(0);
+    int second = open_connection(entry);
+    assert_false(persistent_end(entry, PERSISTENT_RESPONDED, 0));
     return second;
 }
 
-static void second_connection_is_held_if_it_responds_beside_the_first(void **state)
+static void second_connection_is_kept_if_it_responds_beside_the_first(void **state)
 {
-    int held = pass_test();
-    assert_false(is_open(held - 1));
-    struct hold *h = begin();
+    int kept = pass_test();
+    assert_false(is_open(kept - 1));
+    struct persistent_entry *entry = begin();
     assert_null(begin());
-    assert_false(hold_end(h, HOLD_RESPONDED, 0));
+    assert_false(persistent_end(entry, PERSISTENT_RESPONDED, 0));
     virtual_timers_advance(MINUTE_MS);
-    assert_true(is_open(held));
+    assert_true(is_open(kept));
 }
 
-static void only_the_end_of_the_held_connection_is_reported(void **state)
+static void only_the_end_of_the_kept_connection_is_reported(void **state)
 {
-    int held = pass_test();
-    shutdown(f.connections[held - 1].theirs, SHUT_WR);
+    int kept = pass_test();
+    shutdown(f.connections[kept - 1].theirs, SHUT_WR);
     ev_run(f.idle.loop, EVRUN_NOWAIT);
     assert_int_equal(f.n_reported, 0);
-    shutdown(f.connections[held].theirs, SHUT_WR);
+    shutdown(f.connections[kept].theirs, SHUT_WR);
     ev_run(f.idle.loop, EVRUN_NOWAIT);
     assert_int_equal(f.n_reported, 1);
 }
 
 static void first_connection_is_released_if_the_second_waits(void **state)
 {
-    struct hold *h = begin_test(40);
+    struct persistent_entry *entry = begin_test(40);
     virtual_timers_advance(100);
-    int second = open_connection(h);
+    int second = open_connection(entry);
     assert_true(is_open(second - 1));
     virtual_timers_advance(500);
     assert_false(is_open(second - 1));
-    assert_false(hold_end(h, HOLD_RESPONDED, 600));
+    assert_false(persistent_end(entry, PERSISTENT_RESPONDED, 600));
     assert_false(is_open(second));
 }
 
 static void replacement_needs_a_test_only_if_its_predecessor_has_gone(void **state)
 {
-    int held = pass_test();
-    struct hold *h = begin();
-    int replacement = open_connection(h);
-    assert_false(hold_end(h, HOLD_RESPONDED, 0));
+    int kept = pass_test();
+    struct persistent_entry *entry = begin();
+    int replacement = open_connection(entry);
+    assert_false(persistent_end(entry, PERSISTENT_RESPONDED, 0));
     virtual_timers_advance(1000);
-    assert_false(is_open(held));
+    assert_false(is_open(kept));
     assert_true(is_open(replacement));
 
-    h = begin();
-    held = open_connection(h);
+    entry = begin();
+    kept = open_connection(entry);
     virtual_timers_advance(99);
     shutdown(f.connections[replacement].theirs, SHUT_WR);
-    assert_true(hold_end(h, HOLD_RESPONDED, 0));
+    assert_true(persistent_end(entry, PERSISTENT_RESPONDED, 0));
     virtual_timers_advance(99); /* The test gets the whole wait. */
-    assert_true(is_open(held));
+    assert_true(is_open(kept));
 }
 
 static void failure_releases_all_connections(void **state)
 {
-    int held = pass_test();
-    struct hold *h = begin();
-    int replacement = open_connection(h);
-    assert_false(hold_end(h, HOLD_FAILED, 0));
-    assert_false(is_open(held));
+    int kept = pass_test();
+    struct persistent_entry *entry = begin();
+    int replacement = open_connection(entry);
+    assert_false(persistent_end(entry, PERSISTENT_FAILED, 0));
+    assert_false(is_open(kept));
     assert_false(is_open(replacement));
 }
 
 static void connection_that_libcurl_closes_is_left_alone_and_proves_nothing(void **state)
 {
-    int held = pass_test();
-    struct hold *h = begin();
-    int replacement = open_connection(h);
-    holds_forget_socket(&f.holds, f.connections[replacement].ours);
-    assert_false(hold_end(h, HOLD_RESPONDED, 0));
-    assert_false(is_open(held));
-    hold_cancel(begin());
+    int kept = pass_test();
+    struct persistent_entry *entry = begin();
+    int replacement = open_connection(entry);
+    persistent_pool_forget_socket(&f.pool, f.connections[replacement].ours);
+    assert_false(persistent_end(entry, PERSISTENT_RESPONDED, 0));
+    assert_false(is_open(kept));
+    persistent_cancel(begin());
     assert_true(is_open(replacement));
 }
 
 static void three_tests_are_allowed_in_a_row_and_then_one_a_minute(void **state)
 {
     for (int i = 0; i < 3; i++)
-        hold_cancel(begin_test(0));
+        persistent_cancel(begin_test(0));
     for (int i = 0; i < 3; i++) {
         virtual_timers_advance(MINUTE_MS - 1);
         assert_null(begin());
         virtual_timers_advance(1);
-        hold_cancel(begin_test(0));
+        persistent_cancel(begin_test(0));
     }
 }
 
-static void held_connection_is_used_but_not_replaced_while_no_test_is_allowed(void **state)
+static void kept_connection_is_used_but_not_replaced_while_no_test_is_allowed(void **state)
 {
-    hold_cancel(begin_test(0));
-    hold_cancel(begin_test(0));
-    int held = pass_test();
-    struct hold *h = begin();
-    int replacement = open_connection(h);
-    shutdown(f.connections[held].theirs, SHUT_WR);
-    assert_false(hold_end(h, HOLD_RESPONDED, 0));
+    persistent_cancel(begin_test(0));
+    persistent_cancel(begin_test(0));
+    int kept = pass_test();
+    struct persistent_entry *entry = begin();
+    int replacement = open_connection(entry);
+    shutdown(f.connections[kept].theirs, SHUT_WR);
+    assert_false(persistent_end(entry, PERSISTENT_RESPONDED, 0));
     assert_false(is_open(replacement));
 }
 
 static void long_test_counts_more_until_the_target_restarts(void **state)
 {
-    hold_cancel(begin_test(600));
+    persistent_cancel(begin_test(600));
     assert_null(begin());
     for (int i = 0; i < 6; i++) {
         virtual_timers_advance(MINUTE_MS);
         assert_null(begin());
     }
     virtual_timers_advance(30000);
-    struct hold *h = begin_test(0);
-    assert_false(hold_end(h, HOLD_REFUSED, 0));
+    struct persistent_entry *entry = begin_test(0);
+    assert_false(persistent_end(entry, PERSISTENT_REFUSED, 0));
     assert_int_equal(virtual_timers_next_ms(), UINT64_MAX);
     assert_non_null(begin());
 }
@@ -220,9 +220,9 @@ static void long_test_counts_more_until_the_target_restarts(void **state)
 static void slow_target_is_not_tested(void **state)
 {
     for (int i = 0; i < 3; i++) {
-        struct hold *h = begin();
-        int connection = open_connection(h);
-        assert_false(hold_end(h, HOLD_RESPONDED, 601));
+        struct persistent_entry *entry = begin();
+        int connection = open_connection(entry);
+        assert_false(persistent_end(entry, PERSISTENT_RESPONDED, 601));
         assert_false(is_open(connection));
     }
     assert_null(begin());
@@ -230,25 +230,25 @@ static void slow_target_is_not_tested(void **state)
 
 static void connection_is_released_two_minutes_after_the_last_probe(void **state)
 {
-    int held = pass_test();
-    struct hold *h = begin();
+    int kept = pass_test();
+    struct persistent_entry *entry = begin();
     virtual_timers_advance(3 * MINUTE_MS); /* A running probe keeps it. */
-    assert_false(hold_end(h, HOLD_RESPONDED, 0));
-    assert_false(hold_end(begin(), HOLD_RESPONDED, 0));
+    assert_false(persistent_end(entry, PERSISTENT_RESPONDED, 0));
+    assert_false(persistent_end(begin(), PERSISTENT_RESPONDED, 0));
     virtual_timers_advance(2 * MINUTE_MS - 1);
-    assert_true(is_open(held));
+    assert_true(is_open(kept));
     virtual_timers_advance(1);
-    assert_false(is_open(held));
+    assert_false(is_open(kept));
 }
 
-static void lack_of_memory_holds_nothing(void **state)
+static void lack_of_memory_keeps_nothing(void **state)
 {
     heap_fail_at(0);
     assert_null(begin());
-    struct hold *h = begin();
+    struct persistent_entry *entry = begin();
     heap_fail_at(0);
-    assert_int_equal(hold_add_socket(h, 0), ERR_NOMEM);
-    open_connection(h);
+    assert_int_equal(persistent_add_socket(entry, 0), ERR_NOMEM);
+    open_connection(entry);
 }
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -256,20 +256,20 @@ static void lack_of_memory_holds_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(second_connection_is_held_if_it_responds_beside_the_first, setup, teardown),
-        cmocka_unit_test_setup_teardown(only_the_end_of_the_held_connection_is_reported, setup, teardown),
+        cmocka_unit_test_setup_teardown(second_connection_is_kept_if_it_responds_beside_the_first, setup, teardown),
+        cmocka_unit_test_setup_teardown(only_the_end_of_the_kept_connection_is_reported, setup, teardown),
         cmocka_unit_test_setup_teardown(first_connection_is_released_if_the_second_waits, setup, teardown),
         cmocka_unit_test_setup_teardown(replacement_needs_a_test_only_if_its_predecessor_has_gone, setup, teardown),
         cmocka_unit_test_setup_teardown(failure_releases_all_connections, setup, teardown),
         cmocka_unit_test_setup_teardown(connection_that_libcurl_closes_is_left_alone_and_proves_nothing, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(three_tests_are_allowed_in_a_row_and_then_one_a_minute, setup, teardown),
-        cmocka_unit_test_setup_teardown(held_connection_is_used_but_not_replaced_while_no_test_is_allowed, setup,
+        cmocka_unit_test_setup_teardown(kept_connection_is_used_but_not_replaced_while_no_test_is_allowed, setup,
                                         teardown),
         cmocka_unit_test_setup_teardown(long_test_counts_more_until_the_target_restarts, setup, teardown),
         cmocka_unit_test_setup_teardown(slow_target_is_not_tested, setup, teardown),
         cmocka_unit_test_setup_teardown(connection_is_released_two_minutes_after_the_last_probe, setup, teardown),
-        cmocka_unit_test_setup_teardown(lack_of_memory_holds_nothing, setup, teardown),
+        cmocka_unit_test_setup_teardown(lack_of_memory_keeps_nothing, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
