@@ -8,7 +8,7 @@
 #define FLUSH_AT (CLIENT_PIPELINE / 2) /* requests */
 
 struct lease_round {
-    struct lease_client *owner;
+    struct lease_client *parent;
     struct buf requests;
     struct {
         struct lease *lease;
@@ -56,7 +56,7 @@ static void queue(struct lease_round *r, struct lease *l, bool is_renewal)
 {
     const struct lease_plan plan = lease_plan(l, is_renewal);
     for (size_t i = 0; i < plan.n; i++) {
-        for (size_t n = encode(r->owner, l, plan.requests[i], &r->requests); n > 0; n--) {
+        for (size_t n = encode(r->parent, l, plan.requests[i], &r->requests); n > 0; n--) {
             r->sent[r->n_sent].lease = l;
             r->sent[r->n_sent].request = plan.requests[i];
             r->n_sent++;
@@ -66,7 +66,7 @@ static void queue(struct lease_round *r, struct lease *l, bool is_renewal)
 
 static void handle_reply(struct lease_round *r, struct lease *l, enum lease_request request, const struct reply *reply)
 {
-    struct lease_client *c = r->owner;
+    struct lease_client *c = r->parent;
     enum lease_outcome outcome = lease_on_reply(l, request, reply);
     r->has_success |= reply->type != REPLY_ERROR;
     if (outcome == OUTCOME_REGISTERED || c->heartbeat_ms == UINT64_MAX)
@@ -90,10 +90,10 @@ static int flush(struct lease_round *r, struct err *e)
 {
     if (r->n_sent == 0)
         return 0;
-    int rc = client_send(&r->owner->client, &r->requests, e);
+    int rc = client_send(&r->parent->client, &r->requests, e);
     for (size_t i = 0; i < r->n_sent && rc == 0; i++) {
         struct reply reply;
-        rc = client_receive(&r->owner->client, &reply, e);
+        rc = client_receive(&r->parent->client, &reply, e);
         if (rc != 0)
             break;
         handle_reply(r, r->sent[i].lease, r->sent[i].request, &reply);
@@ -107,7 +107,7 @@ static int flush(struct lease_round *r, struct err *e)
 /* Handles either the leases that the client wants, or the others. */
 static int run_pass(struct lease_round *r, bool is_wanted, bool is_renewal, struct err *e)
 {
-    LIST_FOR_EACH (struct lease, l, &r->owner->leases, link) {
+    LIST_FOR_EACH (struct lease, l, &r->parent->leases, link) {
         if ((l->goal == LEASE_SERVED || l->goal == LEASE_DRAINED) == is_wanted)
             queue(r, l, is_renewal);
         int rc = r->n_sent >= FLUSH_AT ? flush(r, e) : 0;
@@ -119,7 +119,7 @@ static int run_pass(struct lease_round *r, bool is_wanted, bool is_renewal, stru
 
 static int run_round(struct lease_round *r, bool is_renewal, struct err *e)
 {
-    int rc = r->owner->callbacks->prepare(r->owner, is_renewal, e);
+    int rc = r->parent->callbacks->prepare(r->parent, is_renewal, e);
     if (rc == 0)
         rc = run_pass(r, true, is_renewal, e);
     if (rc == 0) /* This registers what the server has turned out to lack. */
@@ -191,12 +191,12 @@ static bool should_fail_over(const struct lease_round *r)
 {
     if (r->trouble.code != ERR_UNAVAILABLE)
         return true;
-    return !r->has_success && client_server_count(&r->owner->client) > 1;
+    return !r->has_success && client_server_count(&r->parent->client) > 1;
 }
 
 int lease_client_sync(struct lease_client *c, struct err *e)
 {
-    struct lease_round r = {.owner = c};
+    struct lease_round r = {.parent = c};
     uint64_t started_ms = clock_mono_ms();
     bool is_renewal = started_ms >= c->due_ms;
     if (is_renewal)

@@ -171,8 +171,8 @@ void cluster_save_nodes(const struct cluster *c, struct buf *out)
         if (n->token == NULL || !node_is_listed(n))
             continue;
         buf_printf(out, "%s %s %s\n", n->name, n->address, n->token);
-        if (n->owner.ns_offer[0] != '\0')
-            buf_printf(out, "ns_offer=%s\n", n->owner.ns_offer);
+        if (n->info.ns_offer[0] != '\0')
+            buf_printf(out, "ns_offer=%s\n", n->info.ns_offer);
     }
     buf_printf(out, "feature_level=%u\n", (unsigned)nodes_feature_level(liveness_node_list(c->membership)));
 }

@@ -148,12 +148,12 @@ void ns_address_choose(const char *own_offer, const struct node_list *nodes, str
         return;
     }
     char best = own_offer[0];
-    for (const struct owner *node = nodes->self->next; node != NULL; node = node->next)
+    for (const struct node_info *node = nodes->self->next; node != NULL; node = node->next)
         if (node->is_live && node->ns_offer[0] != '\0')
             best = MIN(best, node->ns_offer[0]);
 
     struct candidate chosen[SERVERS_MAX] = {0};
-    for (const struct owner *node = nodes->self; node != NULL; node = node->next) {
+    for (const struct node_info *node = nodes->self; node != NULL; node = node->next) {
         const char *offer = node == nodes->self ? own_offer : node->ns_offer;
         /* A hash spreads the choice over sites whose nodes have similar names. */
         uint32_t order = (uint32_t)hash_text(node->name, 0);

@@ -24,12 +24,14 @@ static void on_object(void *arg, json_t *object)
     (void)api_read_version(object, &version);
     (void)api_read_event(object, &event);
     (void)api_read_state(object);
-    (void)api_network_owner(object);
+    (void)api_network_provider(object);
     (void)api_network_is_routable(object);
     must(api_summary_hash(object) != 0);
 
-    const struct translation_input in = {
-        .container = object, .owner = object, .uses_compose = true, .agent = {.host_address = "192.0.2.1,2001:db8::1"}};
+    const struct translation_input in = {.container = object,
+                                         .provider = object,
+                                         .uses_compose = true,
+                                         .agent = {.host_address = "192.0.2.1,2001:db8::1"}};
     struct translation t;
     struct buf warnings;
     struct err e = {0};

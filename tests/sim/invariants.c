@@ -527,7 +527,7 @@ static bool is_same(const struct tracked_instance *c, const struct node *n, cons
     return etcd_log_number(kv, "port") == i->spec->port &&
            strcmp(etcd_log_field(kv, "state", state), instance_state_name(i->state)) == 0 &&
            (etcd_log_field(kv, "draining", draining)[0] != '\0') == i->drains &&
-           strcmp(etcd_log_field(kv, "owner", owner), i->owner != NULL ? i->owner->name : n->name) == 0;
+           strcmp(etcd_log_field(kv, "owner", owner), i->remote_owner != NULL ? i->remote_owner->name : n->name) == 0;
 }
 
 void invariants_check_no_writes(struct invariants *t, size_t from)

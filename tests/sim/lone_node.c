@@ -192,7 +192,8 @@ static void describe_record(const struct store_record *r, struct buf *out)
     if (r->setting != NULL && r->setting->value != NULL)
         buf_printf(out, "set to %zu bytes", r->setting->len);
     else if (r->spec != NULL)
-        buf_printf(out, "%s, owner %s", instance_state_name(r->state), r->owner != NULL ? r->owner->name : "self");
+        buf_printf(out, "%s, owner %s", instance_state_name(r->state),
+                   r->remote_owner != NULL ? r->remote_owner->name : "self");
     else if (r->hold_ms > 0)
         buf_printf(out, "blocked for %" PRIu64 " ms", r->hold_ms);
     else
@@ -227,7 +228,7 @@ static void on_replicated(struct lone_node *n, const struct store_update *u, str
     const char *path = path_of(r, text);
     must(r->revision == u->revision);
     bool exists = r->spec != NULL || r->hold_ms > 0 || (r->setting != NULL && r->setting->value != NULL);
-    remember(n, path, (struct known_record){exists ? r->revision : 0, r->owner});
+    remember(n, path, (struct known_record){exists ? r->revision : 0, r->remote_owner});
     buf_printf(out, "%s ", path);
     describe_record(r, out);
 }
@@ -239,9 +240,9 @@ static void on_result(struct lone_node *n, const struct store_update *u, struct 
     const char *path = n->tickets[u->ticket];
     buf_printf(out, "%s %s", path, words[u->kind]);
     if (u->revision != 0)
-        remember(n, path, (struct known_record){u->revision, u->owner});
-    if (u->owner != NULL)
-        buf_printf(out, ", owner %s", u->owner->name);
+        remember(n, path, (struct known_record){u->revision, u->remote_owner});
+    if (u->remote_owner != NULL)
+        buf_printf(out, ", owner %s", u->remote_owner->name);
     if (u->lease_ms != 0)
         buf_printf(out, ", lease %" PRIu32 " ms", u->lease_ms);
     if (u->code != 0)
@@ -287,7 +288,7 @@ static void trace_node_list(struct lone_node *n)
     if (list->version == n->nodes_version)
         return;
     n->nodes_version = list->version;
-    for (const struct owner *o = list->self; o != NULL; o = o->next) {
+    for (const struct node_info *o = list->self; o != NULL; o = o->next) {
         must(list->find(list, o->name) == o);
         buf_printf(&text, "%s=%s%s%s%s ", o->name, o->host, o->is_live ? ",live" : "", o->is_down ? ",down" : "",
                    o->is_listed ? "" : ",unlisted");

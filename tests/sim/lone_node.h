@@ -78,7 +78,7 @@ struct lone_node {
 
 struct known_record {
     uint64_t revision;
-    struct owner *owner;
+    struct node_info *owner;
 };
 
 void lone_node_init(struct lone_node *n);

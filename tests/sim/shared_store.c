@@ -168,7 +168,7 @@ static void commit(struct pending *p)
     }
     if (op->kind != STORE_DELETE) {
         row.spec = model_spec(p->id, op->spec);
-        row.owner = op->owner != NULL ? (unsigned)(op->owner - m->nodes[p->node].others) : p->node;
+        row.owner = op->remote_owner != NULL ? (unsigned)(op->remote_owner - m->nodes[p->node].others) : p->node;
         row.state = op->state;
         row.finding = op->finding;
         row.drains = op->drains;
@@ -198,18 +198,18 @@ static void abandon_conflicting(const struct node *n, unsigned id, uint64_t revi
 static void replicate_row(struct node *n, unsigned id, const struct row *row)
 {
     uint64_t remaining_ms = row->blocked_until_ms > m->now_ms ? row->blocked_until_ms - m->now_ms : 1;
-    const struct store_record rec = {.service = "web",
-                                     .id = ids[id],
-                                     .spec = row->spec,
-                                     .state = row->state,
-                                     .finding = row->finding,
-                                     .drains = row->drains,
-                                     .has_passed = row->has_passed,
-                                     .hold_ms = row->blocked_until_ms != 0 ? remaining_ms : 0,
-                                     .revision = row->revision,
-                                     .owner = row->spec != NULL && &m->nodes[row->owner] != n ? &n->others[row->owner]
-                                                                                              : NULL,
-                                     .reason = row->reason};
+    const struct store_record rec = {
+        .service = "web",
+        .id = ids[id],
+        .spec = row->spec,
+        .state = row->state,
+        .finding = row->finding,
+        .drains = row->drains,
+        .has_passed = row->has_passed,
+        .hold_ms = row->blocked_until_ms != 0 ? remaining_ms : 0,
+        .revision = row->revision,
+        .remote_owner = row->spec != NULL && &m->nodes[row->owner] != n ? &n->others[row->owner] : NULL,
+        .reason = row->reason};
     abandon_conflicting(n, id, row->revision, rec.spec == NULL && rec.hold_ms == 0);
     deliver_update(n, &(struct store_update){.kind = UPDATE_REPLICATED, .record = &rec});
 }
@@ -260,7 +260,7 @@ struct tracked_request *track_request(const struct node *n, enum event_type type
 /* Forwards a proxied renewal or health report to the lease owner, and passes on the reply. */
 static void run_proxy(struct pending *p)
 {
-    struct node *sender = &m->nodes[p->node], *owner = &m->nodes[p->op.owner - sender->others];
+    struct node *sender = &m->nodes[p->node], *owner = &m->nodes[p->op.remote_owner - sender->others];
     bool has_timed_out = m->now_ms - p->started_ms > 1000;
     if (p->is_answered || has_timed_out || is_unreachable(sender) || is_unreachable(owner)) {
         complete_op(p, p->is_answered && p->code != ERR_UNAVAILABLE && !chance(10) ? UPDATE_DONE : UPDATE_FAILED);

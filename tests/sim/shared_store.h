@@ -54,8 +54,8 @@ struct tracked_request {
 struct node {
     struct registry *registry; /* NULL while the node is down. */
     struct effects effects;
-    struct owner others[NODES]; /* This node's handles for the other nodes as lease owners. */
-    size_t n_delivered;         /* Number of log entries delivered to this node. */
+    struct node_info others[NODES]; /* This node's handles for the other nodes as lease owners. */
+    size_t n_delivered;             /* Number of log entries delivered to this node. */
     uint64_t partitioned_until_ms, down_ms, fresh_ms, revision;
     bool is_paused;
     enum instance_state seen[IDS]; /* Instance states as seen by a subscriber to this node's changes. */

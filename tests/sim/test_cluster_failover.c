@@ -259,7 +259,7 @@ static void backends_pause_or_lose_packets(struct fixture *f)
     f->loss_permille = f->t.nodes.links.lost_permille = 20;
     must(serves_after(f, 120000, ALL));
     for (unsigned k = 0; k < N_BACKENDS; k++)
-        must(find(f, 0, k)->owner == NULL);
+        must(find(f, 0, k)->remote_owner == NULL);
 }
 
 static void owners_time_out_together(struct fixture *f)

@@ -677,7 +677,7 @@ static void submit_one(enum store_op_kind kind, const char *path)
     if (option("base", NULL) != NULL)
         op.base = lone_node_parse_revision(&node, option("base", NULL));
     if (kind == STORE_PROXY || kind == STORE_STATE)
-        op.owner = known.owner;
+        op.remote_owner = known.owner;
     if (kind == STORE_DELETE)
         op.reason = parse_reason(option("reason", "deregistered"));
     if (kind == STORE_PUT || kind == STORE_STATE)

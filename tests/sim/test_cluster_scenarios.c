@@ -159,7 +159,7 @@ static void show_node(struct scenario *s, const struct node *n)
         if (instance != NULL)
             (void)snprintf(line + len, sizeof(line) - len, "; %s port %u %s, owner %s", c->name, instance->spec->port,
                            instance_state_name(instance->state),
-                           instance->owner != NULL ? instance->owner->name : n->name);
+                           instance->remote_owner != NULL ? instance->remote_owner->name : n->name);
     }
     invariants_trace(&s->sim.invariants, n->name, "%s%s",
                      status.is_fresh   ? "up to date"

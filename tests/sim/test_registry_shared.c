@@ -90,7 +90,7 @@ static void adopt(const struct node *dead, struct node *adopter)
     for (unsigned id = 0; id < IDS; id++) {
         const struct store_record rec = {.service = "web", .id = ids[id]};
         const struct instance *i = find_instance(adopter, id);
-        if (i != NULL && i->owner == &adopter->others[dead - m->nodes])
+        if (i != NULL && i->remote_owner == &adopter->others[dead - m->nodes])
             deliver_update(adopter, &(struct store_update){.kind = UPDATE_ORPHANED, .record = &rec});
     }
 }
@@ -172,9 +172,9 @@ static void check_matches_store(const struct node *n)
         expect((i != NULL) == (row->spec != NULL));
         if (i == NULL)
             continue;
-        const struct owner *owner = &m->nodes[row->owner] != n ? &n->others[row->owner] : NULL;
+        const struct node_info *owner = &m->nodes[row->owner] != n ? &n->others[row->owner] : NULL;
         expect(spec_equal(i->spec, row->spec) && i->state == row->state && i->drains == row->drains);
-        expect(i->revision == row->revision && i->owner == owner && i->has_passed == row->has_passed);
+        expect(i->revision == row->revision && i->remote_owner == owner && i->has_passed == row->has_passed);
         owned[row->owner]++;
     }
     for (size_t i = 0; i < NODES; i++)

@@ -227,7 +227,7 @@ bool api_summary_contradicts(const json_t *summary, const struct api_state *stat
     return (strcmp(health, "(healthy)") == 0) != (state->health == CHECK_PASSING);
 }
 
-const char *api_network_owner(const json_t *container)
+const char *api_network_provider(const json_t *container)
 {
     const char *id = after(object_text(json_object_get(container, "HostConfig"), "NetworkMode"), "container:");
     return id != NULL && api_id_is_valid(id) ? id : NULL;
@@ -238,10 +238,10 @@ bool api_uses_host_network(const json_t *container)
     return strcmp(object_text(json_object_get(container, "HostConfig"), "NetworkMode"), "host") == 0;
 }
 
-double api_owner_restarted_s(const json_t *container, const json_t *owner)
+double api_provider_restarted_s(const json_t *container, const json_t *provider)
 {
-    double started_s = api_read_state(owner).started_s;
-    if (api_uses_host_network(owner) || started_s <= api_read_state(container).started_s)
+    double started_s = api_read_state(provider).started_s;
+    if (api_uses_host_network(provider) || started_s <= api_read_state(container).started_s)
         return 0;
     return started_s;
 }

@@ -53,16 +53,16 @@ uint64_t api_summary_hash(const json_t *summary);
 struct api_state {
     bool is_running; /* It has processes, so it may also be paused or stopping. */
     bool is_paused, is_stopping, is_restarting, is_removing;
-    bool is_waiting;          /* It has been created, and no start has succeeded or failed yet. */
-    bool restarts_always;     /* even after an exit with the status 0 */
-    bool is_auto_removed;     /* by the engine when it exits, as with --rm */
-    int exit_status;          /* of the last run; Docker also sets it if a start fails */
-    enum check_status health; /* the verdict of the HEALTHCHECK, or CHECK_NONE if there is no HEALTHCHECK */
-    const char *health_text;  /* a constant that explains `health`, or NULL */
-    bool is_unhealthy;        /* `health` is critical, and not just because the HEALTHCHECK is still starting. */
-    uint32_t verdict_s;       /* The HEALTHCHECK's settings promise a verdict within this time; 0 without one. */
-    double started_s;         /* Unix time, or 0 if unknown */
-    double owner_restarted_s; /* The caller may set it to the result of api_owner_restarted_s. */
+    bool is_waiting;             /* It has been created, and no start has succeeded or failed yet. */
+    bool restarts_always;        /* even after an exit with the status 0 */
+    bool is_auto_removed;        /* by the engine when it exits, as with --rm */
+    int exit_status;             /* of the last run; Docker also sets it if a start fails */
+    enum check_status health;    /* the verdict of the HEALTHCHECK, or CHECK_NONE if there is no HEALTHCHECK */
+    const char *health_text;     /* a constant that explains `health`, or NULL */
+    bool is_unhealthy;           /* `health` is critical, and not just because the HEALTHCHECK is still starting. */
+    uint32_t verdict_s;          /* The HEALTHCHECK's settings promise a verdict within this time; 0 without one. */
+    double started_s;            /* Unix time, or 0 if unknown */
+    double provider_restarted_s; /* The caller may set it to the result of api_provider_restarted_s. */
     int stop_signal;
     uint32_t stop_timeout_s; /* after which the engine sends SIGKILL */
 };
@@ -71,10 +71,10 @@ struct api_state api_read_state(const json_t *container);
 /* Returns whether an element of GET /containers/json shows another state or health than `state`. */
 bool api_summary_contradicts(const json_t *summary, const struct api_state *state);
 /* Returns the ID of the container whose network namespace this one has joined, or NULL. */
-const char *api_network_owner(const json_t *container);
+const char *api_network_provider(const json_t *container);
 bool api_uses_host_network(const json_t *container);
-/* Returns the Unix time at which the owner of the container's network namespace has started with a new one, or 0. */
-double api_owner_restarted_s(const json_t *container, const json_t *owner);
+/* Returns the Unix time at which the provider of the container's network namespace has started with a new one, or 0. */
+double api_provider_restarted_s(const json_t *container, const json_t *provider);
 /* Reads GET /networks/ID. Returns false for a masqueraded or internal bridge, whose addresses every host uses. */
 bool api_network_is_routable(const json_t *network);
 

@@ -40,10 +40,10 @@ static const char *port_key(struct container_port port, char out[PORT_KEY_SIZE])
     return out;
 }
 
-static const json_t *bindings_of(const json_t *owner, struct container_port port)
+static const json_t *bindings_of(const json_t *provider, struct container_port port)
 {
     char key[PORT_KEY_SIZE];
-    return json_object_get(object_child(owner, "NetworkSettings", "Ports"), port_key(port, key));
+    return json_object_get(object_child(provider, "NetworkSettings", "Ports"), port_key(port, key));
 }
 
 /* Returns the address under which other hosts reach a binding to `host_ip`, or NULL if they cannot. */
@@ -68,13 +68,13 @@ static const char *reachable_address(const char *host_ip, const struct agent_loc
 
 /* Finds a binding of `port` that other hosts can reach, at `address` unless that is NULL. Prefers the host's usual
  * address, and IPv4, which Docker lists first and may give another port than IPv6. */
-static struct port_binding find_binding(const json_t *owner, struct container_port port, const char *address,
+static struct port_binding find_binding(const json_t *provider, struct container_port port, const char *address,
                                         const struct agent_location *agent)
 {
     struct port_binding best = {0};
     size_t i;
     const json_t *item;
-    json_array_foreach (bindings_of(owner, port), i, item) {
+    json_array_foreach (bindings_of(provider, port), i, item) {
         const char *reachable = reachable_address(object_text(item, "HostIp"), agent);
         struct container_port published;
         if (reachable == NULL || !container_port_parse(object_text(item, "HostPort"), &published))
@@ -92,9 +92,9 @@ static struct port_binding find_binding(const json_t *owner, struct container_po
     return best;
 }
 
-static bool is_only_on_loopback(const json_t *owner, struct container_port port)
+static bool is_only_on_loopback(const json_t *provider, struct container_port port)
 {
-    const json_t *bindings = bindings_of(owner, port);
+    const json_t *bindings = bindings_of(provider, port);
     for (size_t i = 0; i < json_array_size(bindings); i++) {
         const char *host_ip = object_text(json_array_get(bindings, i), "HostIp");
         bool is_wildcard = strcmp(host_ip, "0.0.0.0") == 0 || strcmp(host_ip, "::") == 0;
@@ -125,14 +125,14 @@ enum port_penalty {
 };
 
 /* The candidate with the lowest rank becomes the main port. */
-static uint32_t port_rank(const json_t *owner, const struct labels *l, struct container_port port)
+static uint32_t port_rank(const json_t *provider, const struct labels *l, struct container_port port)
 {
     uint32_t rank = port.number;
     if (is_named(l, port))
         rank += PORT_NAMED;
-    if (json_array_size(bindings_of(owner, port)) == 0)
+    if (json_array_size(bindings_of(provider, port)) == 0)
         rank += PORT_UNPUBLISHED;
-    if (is_only_on_loopback(owner, port))
+    if (is_only_on_loopback(provider, port))
         rank += PORT_ON_LOOPBACK;
     if (port.is_udp)
         rank += PORT_UDP;
@@ -140,7 +140,7 @@ static uint32_t port_rank(const json_t *owner, const struct labels *l, struct co
 }
 
 /* Returns the lowest rank above `after` among the keys of `ports`, or UINT32_MAX. */
-static uint32_t next_rank(json_t *ports, const json_t *owner, const struct labels *l, uint32_t after)
+static uint32_t next_rank(json_t *ports, const json_t *provider, const struct labels *l, uint32_t after)
 {
     uint32_t best = UINT32_MAX;
     const char *key;
@@ -149,7 +149,7 @@ static uint32_t next_rank(json_t *ports, const json_t *owner, const struct label
         struct container_port port;
         if (!container_port_parse(key, &port) || port.number == 0)
             continue;
-        uint32_t rank = port_rank(owner, l, port);
+        uint32_t rank = port_rank(provider, l, port);
         if (rank > after && rank < best)
             best = rank;
     }
@@ -158,10 +158,10 @@ static uint32_t next_rank(json_t *ports, const json_t *owner, const struct label
 
 static uint32_t next_own_rank(const struct translation_input *in, const struct labels *l, uint32_t after)
 {
-    uint32_t exposed = next_rank(object_child(in->container, "Config", "ExposedPorts"), in->owner, l, after);
-    if (in->container != in->owner) /* The ports of a shared network namespace may belong to any of its containers. */
+    uint32_t exposed = next_rank(object_child(in->container, "Config", "ExposedPorts"), in->provider, l, after);
+    if (in->container != in->provider) /* The ports of a shared namespace may belong to any of its containers. */
         return exposed;
-    uint32_t listed = next_rank(object_child(in->owner, "NetworkSettings", "Ports"), in->owner, l, after);
+    uint32_t listed = next_rank(object_child(in->provider, "NetworkSettings", "Ports"), in->provider, l, after);
     return MIN(exposed, listed);
 }
 
@@ -178,7 +178,7 @@ static void choose_port(const struct translation_input *in, const struct labels 
     uint32_t best = next_own_rank(in, l, 0);
     c->is_borrowed = best == UINT32_MAX;
     if (c->is_borrowed)
-        best = next_rank(object_child(in->owner, "NetworkSettings", "Ports"), in->owner, l, 0);
+        best = next_rank(object_child(in->provider, "NetworkSettings", "Ports"), in->provider, l, 0);
     if (best == UINT32_MAX)
         return;
     uint32_t rank = best;
@@ -202,19 +202,19 @@ static bool has_address(const json_t *network)
 }
 
 /* Compose prefixes the names of networks with the project. */
-static bool network_has_name(const char *network, const char *name, const json_t *owner)
+static bool network_has_name(const char *network, const char *name, const json_t *provider)
 {
     if (strcmp(network, name) == 0)
         return true;
-    const char *project = object_text(object_child(owner, "Config", "Labels"), "com.docker.compose.project");
+    const char *project = object_text(object_child(provider, "Config", "Labels"), "com.docker.compose.project");
     size_t len = strlen(project);
     return strncmp(network, project, len) == 0 && network[len] == '_' && strcmp(network + len + 1, name) == 0;
 }
 
 /* Podman states the mode "bridge" whatever the network is, so its default network is the best guess. */
-static bool is_first_network(const json_t *owner, const char *name)
+static bool is_first_network(const json_t *provider, const char *name)
 {
-    const char *mode = object_text(json_object_get(owner, "HostConfig"), "NetworkMode");
+    const char *mode = object_text(json_object_get(provider, "HostConfig"), "NetworkMode");
     if (strcmp(mode, "default") == 0 || strcmp(mode, "bridge") == 0)
         return strcmp(name, "bridge") == 0 || strcmp(name, "podman") == 0;
     return strcmp(name, mode) == 0;
@@ -228,35 +228,35 @@ enum network_penalty {
 };
 
 /* Returns true if the network's addresses are registered only on request. */
-static bool is_unroutable(const json_t *owner, const char *name, const struct agent_location *agent)
+static bool is_unroutable(const json_t *provider, const char *name, const struct agent_location *agent)
 {
-    const json_t *network = json_object_get(object_child(owner, "NetworkSettings", "Networks"), name);
+    const json_t *network = json_object_get(object_child(provider, "NetworkSettings", "Networks"), name);
     return json_is_false(json_object_get(agent->routable, object_text(network, "NetworkID")));
 }
 
-static unsigned network_rank(const json_t *owner, const char *name, const struct agent_location *agent)
+static unsigned network_rank(const json_t *provider, const char *name, const struct agent_location *agent)
 {
     unsigned rank = 0;
     if (json_object_get(agent->networks, name) == NULL)
         rank += NETWORK_WITHOUT_AGENT;
     if (strcmp(name, "ingress") == 0)
         rank += NETWORK_INGRESS;
-    if (!is_first_network(owner, name))
+    if (!is_first_network(provider, name))
         rank += NETWORK_NOT_FIRST;
     return rank;
 }
 
 /* Returns the name of the best network on which the container has an address, or NULL. `wanted` may be NULL. */
-static const char *choose_network(const json_t *owner, const char *wanted, const struct agent_location *agent)
+static const char *choose_network(const json_t *provider, const char *wanted, const struct agent_location *agent)
 {
     const char *best = NULL;
     unsigned best_rank = UINT_MAX;
     const char *name;
     const json_t *network;
-    json_object_foreach (object_child(owner, "NetworkSettings", "Networks"), name, network) {
-        if (!has_address(network) || (wanted != NULL && !network_has_name(name, wanted, owner)))
+    json_object_foreach (object_child(provider, "NetworkSettings", "Networks"), name, network) {
+        if (!has_address(network) || (wanted != NULL && !network_has_name(name, wanted, provider)))
             continue;
-        unsigned rank = network_rank(owner, name, agent);
+        unsigned rank = network_rank(provider, name, agent);
         bool wins_tie = best != NULL && rank == best_rank && strcmp(name, best) < 0;
         if (rank < best_rank || wins_tie) {
             best = name;
@@ -267,9 +267,9 @@ static const char *choose_network(const json_t *owner, const char *wanted, const
 }
 
 /* Writes the container's addresses on a network to ep->address, and the first of them to ep->probe_address. */
-static void use_network(const json_t *owner, const char *name, struct endpoint *ep)
+static void use_network(const json_t *provider, const char *name, struct endpoint *ep)
 {
-    const json_t *network = json_object_get(object_child(owner, "NetworkSettings", "Networks"), name);
+    const json_t *network = json_object_get(object_child(provider, "NetworkSettings", "Networks"), name);
     const char *v4 = object_text(network, "IPAddress");
     const char *v6 = object_text(network, "GlobalIPv6Address");
     bool has_v4 = is_ip_address(AF_INET, v4);
@@ -281,15 +281,15 @@ static void use_network(const json_t *owner, const char *name, struct endpoint *
 }
 
 /* Replaces an address that other hosts cannot use by one on another network, or else by "". */
-static void use_routable_network(const json_t *owner, const struct agent_location *agent, struct endpoint *ep,
+static void use_routable_network(const json_t *provider, const struct agent_location *agent, struct endpoint *ep,
                                  struct buf *warnings)
 {
     const char *name;
     const json_t *network;
-    json_object_foreach (object_child(owner, "NetworkSettings", "Networks"), name, network) {
-        if (has_address(network) && !is_unroutable(owner, name, agent) && strcmp(name, "ingress") != 0) {
+    json_object_foreach (object_child(provider, "NetworkSettings", "Networks"), name, network) {
+        if (has_address(network) && !is_unroutable(provider, name, agent) && strcmp(name, "ingress") != 0) {
             struct endpoint other; /* Probes stay on the bridge, because a host cannot reach its own macvlan. */
-            use_network(owner, name, &other);
+            use_network(provider, name, &other);
             strcpy(ep->address, other.address);
             return;
         }
@@ -301,12 +301,12 @@ static void use_routable_network(const json_t *owner, const struct agent_locatio
     ep->address[0] = '\0';
 }
 
-static int reject_network(const json_t *owner, const char *wanted, struct err *e)
+static int reject_network(const json_t *provider, const char *wanted, struct err *e)
 {
     char names[ERR_TEXT_MAX / 2] = "";
     const char *name;
     const json_t *network;
-    json_object_foreach (object_child(owner, "NetworkSettings", "Networks"), name, network) {
+    json_object_foreach (object_child(provider, "NetworkSettings", "Networks"), name, network) {
         size_t len = strlen(names);
         if (has_address(network))
             snprintf(names + len, sizeof(names) - len, "%s%s", len > 0 ? ", " : "", name);
@@ -329,13 +329,13 @@ static void use_inner_ports(const struct labels *l, struct endpoint *ep)
         ep->ports[i] = l->ports[i].port.number;
 }
 
-static void use_published_ports(const json_t *owner, const struct labels *l, const struct agent_location *agent,
+static void use_published_ports(const json_t *provider, const struct labels *l, const struct agent_location *agent,
                                 const struct port_binding *binding, struct endpoint *ep, struct buf *warnings)
 {
     CSTR_COPY(ep->address, binding->address);
     ep->port = binding->port;
     for (size_t i = 0; i < l->n_ports; i++) {
-        ep->ports[i] = find_binding(owner, l->ports[i].port, binding->address, agent).port;
+        ep->ports[i] = find_binding(provider, l->ports[i].port, binding->address, agent).port;
         if (ep->ports[i] == 0)
             buf_printf(warnings,
                        "the named port %u is left out, because it is not published like the main port; publish it, or "
@@ -360,7 +360,7 @@ static int choose_on_host_network(const struct labels *l, const struct agent_loc
 }
 
 /* Returns the binding of the main port that is to be advertised, if any. ep->address is still the container's. */
-static struct port_binding choose_binding(const json_t *owner, const struct labels *l,
+static struct port_binding choose_binding(const json_t *provider, const struct labels *l,
                                           const struct agent_location *agent, const struct endpoint *ep)
 {
     bool is_own_address = has_explicit_address(l) && strcmp(l->address, ep->probe_address) == 0;
@@ -368,23 +368,23 @@ static struct port_binding choose_binding(const json_t *owner, const struct labe
     if (label_is(l->address, "container") || is_own_address || is_network_chosen)
         return (struct port_binding){0};
     if (has_explicit_address(l)) {
-        struct port_binding binding = find_binding(owner, ep->inner, l->address, agent);
+        struct port_binding binding = find_binding(provider, ep->inner, l->address, agent);
         if (binding.port != 0)
             return binding;
     }
-    return find_binding(owner, ep->inner, NULL, agent);
+    return find_binding(provider, ep->inner, NULL, agent);
 }
 
 /* Other containers cannot reach the host's loopback address. If that is the address of `binding`, this changes both
  * the binding and `view` to the address of the default route, provided that the port is published there. */
-static void prefer_route_address(const json_t *owner, struct container_port port, struct agent_location *view,
+static void prefer_route_address(const json_t *provider, struct container_port port, struct agent_location *view,
                                  struct port_binding *binding)
 {
     if (view->route_address == NULL || strcmp(binding->address, SOURCE_HOST_ADDRESS) != 0)
         return;
     struct agent_location routed = *view;
     routed.host_address = view->route_address;
-    struct port_binding found = find_binding(owner, port, routed.host_address, &routed);
+    struct port_binding found = find_binding(provider, port, routed.host_address, &routed);
     /* Podman lists no family for a port on all addresses, and forwards IPv6 only to containers that have it. */
     bool is_published = is_ip_address(AF_INET, routed.host_address) || strcmp(found.address, routed.host_address) == 0;
     if (!is_published)
@@ -406,27 +406,27 @@ static int reject_unpublished(const struct endpoint *ep, const struct agent_loca
                    ep->inner.number);
 }
 
-static int choose_on_own_network(const json_t *owner, const struct labels *l, const struct agent_location *agent,
+static int choose_on_own_network(const json_t *provider, const struct labels *l, const struct agent_location *agent,
                                  struct endpoint *ep, struct buf *warnings, struct err *e)
 {
-    const char *network = choose_network(owner, l->network, agent);
+    const char *network = choose_network(provider, l->network, agent);
     if (network != NULL)
-        use_network(owner, network, ep);
+        use_network(provider, network, ep);
     else if (l->network != NULL)
-        return reject_network(owner, l->network, e);
+        return reject_network(provider, l->network, e);
 
     struct agent_location view = *agent;
     if (has_explicit_address(l))
         view.is_host_unknown = false; /* The label supplies the address. */
-    struct port_binding binding = choose_binding(owner, l, &view, ep);
+    struct port_binding binding = choose_binding(provider, l, &view, ep);
     if (binding.port != 0) {
         if (network == NULL && !agent->is_host_unknown) {
             ep->access = ENDPOINT_PROXIED;
             strcpy(ep->probe_address, binding.address);
         }
         if (!has_explicit_address(l))
-            prefer_route_address(owner, ep->inner, &view, &binding);
-        use_published_ports(owner, l, &view, &binding, ep, warnings);
+            prefer_route_address(provider, ep->inner, &view, &binding);
+        use_published_ports(provider, l, &view, &binding, ep, warnings);
         return 0;
     }
 
@@ -434,7 +434,7 @@ static int choose_on_own_network(const json_t *owner, const struct labels *l, co
     if (label_is(l->address, "host")) {
         if (ep->inner.number != 0 || agent->is_host_unknown)
             return reject_unpublished(ep, agent, e);
-        use_published_ports(owner, l, agent, &(struct port_binding){.address = SOURCE_HOST_ADDRESS}, ep, warnings);
+        use_published_ports(provider, l, agent, &(struct port_binding){.address = SOURCE_HOST_ADDRESS}, ep, warnings);
         return 0;
     }
     if (network == NULL && !has_explicit_address(l))
@@ -442,11 +442,11 @@ static int choose_on_own_network(const json_t *owner, const struct labels *l, co
                        "the container has neither an address nor a port that other hosts can reach; "
                        "connect it to a network, or publish its port on more than loopback");
     bool is_requested = l->address != NULL || l->network != NULL;
-    if (!is_requested && is_unroutable(owner, network, agent)) {
-        use_routable_network(owner, agent, ep, warnings);
+    if (!is_requested && is_unroutable(provider, network, agent)) {
+        use_routable_network(provider, agent, ep, warnings);
         return 0;
     }
-    if (!is_only_on_loopback(owner, ep->inner))
+    if (!is_only_on_loopback(provider, ep->inner))
         return 0;
     bool is_intended = is_requested || agent->is_host_unknown;
     if (has_explicit_address(l) && strcmp(l->address, ep->probe_address) != 0)
@@ -467,25 +467,25 @@ static uint16_t reach_port(const struct endpoint *ep, const struct translation_i
     if (ep->probe_address[0] == '\0')
         return 0;
     if (ep->access == ENDPOINT_PROXIED)
-        return find_binding(in->owner, inner, ep->probe_address, &in->agent).port;
+        return find_binding(in->provider, inner, ep->probe_address, &in->agent).port;
     return inner.number;
 }
 
 int endpoint_choose(const struct translation_input *in, const struct labels *l, struct endpoint *out,
                     struct buf *warnings, struct err *e)
 {
-    const json_t *owner = in->owner;
+    const json_t *provider = in->provider;
     const struct agent_location *agent = &in->agent;
     *out = (struct endpoint){0};
     choose_port(in, l, out);
-    bool has_lost_owner = api_network_owner(in->container) != NULL && !api_read_state(owner).is_running;
-    if (has_lost_owner)
+    bool has_lost_provider = api_network_provider(in->container) != NULL && !api_read_state(provider).is_running;
+    if (has_lost_provider)
         return err_set(e, ERR_BADARG, "the container whose network it has joined does not run; restart both");
     int rc;
-    if (api_uses_host_network(owner))
+    if (api_uses_host_network(provider))
         rc = choose_on_host_network(l, agent, out, e);
     else
-        rc = choose_on_own_network(owner, l, agent, out, warnings, e);
+        rc = choose_on_own_network(provider, l, agent, out, warnings, e);
     if (has_explicit_address(l))
         CSTR_COPY(out->address, l->address);
     size_t len = strlen(out->probe_address);

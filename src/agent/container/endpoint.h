@@ -23,7 +23,7 @@ struct port_choices {
         uint16_t probed; /* at the probe address */
     } ports[PORT_CHOICES_MAX];
     size_t n, main;
-    bool is_borrowed; /* The container has no ports of its own, and this is one of its network's owner. */
+    bool is_borrowed; /* The container has no ports of its own, and this is one of its network's provider. */
     bool is_optional; /* Only the image or EXPOSE has mentioned them, so the container may not be a server at all. */
 };
 
@@ -47,7 +47,7 @@ struct endpoint {
 
 struct translation_input {
     const json_t *container; /* GET /containers/ID/json */
-    const json_t *owner;     /* the same for api_network_owner(container), or else `container` */
+    const json_t *provider;  /* the same for api_network_provider(container), or else `container` */
     const json_t *inherited; /* labels_of_image, or NULL to accept the image's labels */
     bool uses_compose;
     uint16_t open_port; /* the port inside the container that has last accepted a connection, or 0 */

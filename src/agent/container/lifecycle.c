@@ -93,7 +93,7 @@ bool lifecycle_inspected(struct container_lifecycle *l, const struct api_state *
         };
         drain_if_signaled(l);
     }
-    if (state->owner_restarted_s != l->state.owner_restarted_s)
+    if (state->provider_restarted_s != l->state.provider_restarted_s)
         l->port = PORT_UNKNOWN;
     l->state = *state;
     if (state->is_unhealthy)
@@ -161,11 +161,11 @@ bool lifecycle_is_abandoned(const struct container_lifecycle *l, uint64_t now_ms
     return l->orphan_until_ms != 0 && now_ms >= l->orphan_until_ms;
 }
 
-/* The restart of its network's owner leaves a container in a namespace without interfaces, where its HEALTHCHECK still
- * passes. Podman's restart policy keeps the namespace, so an open port proves the opposite. */
+/* The restart of its network's provider leaves a container in a namespace without interfaces, where its HEALTHCHECK
+ * still passes. Podman's restart policy keeps the namespace, so an open port proves the opposite. */
 static bool is_cut_off(const struct container_lifecycle *l)
 {
-    return l->state.owner_restarted_s != 0 && l->port != PORT_OPEN;
+    return l->state.provider_restarted_s != 0 && l->port != PORT_OPEN;
 }
 
 /* A HEALTHCHECK overrules a port that has never been open, since the image may expose one that is not in use. */

@@ -7,7 +7,7 @@
 #define CONTAINER_NAME_MAX 100 /* Longer names are truncated. */
 
 struct translation {
-    struct instance_spec *spec; /* NULL if the container is not to be registered. The owner calls spec_unref. */
+    struct instance_spec *spec; /* NULL if the container is not to be registered. The caller releases it. */
     char service[SERVICE_NAME_MAX + 1];
     char project[SERVICE_NAME_MAX + 1]; /* the Compose project if `service` comes from Compose, or "" */
 

@@ -60,7 +60,7 @@ static const char *describe_finding(const struct explanation *x, const struct in
 {
     char detail[CHECKS_REASON_MAX], age[DURATION_TEXT_MAX];
     bool is_probed = spec_is_checked_by_server(i->spec, i->service->policy.check);
-    if (i->is_silent && i->owner == NULL && !is_probed && spec_has_keeper(i->spec))
+    if (i->is_silent && i->remote_owner == NULL && !is_probed && spec_has_keeper(i->spec))
         snprintf(detail, sizeof(detail), "its client has not been heard for at least %s",
                  duration_format_approx(x->context->time->now_ms - i->checks->renewed_ms, age));
     else
@@ -248,15 +248,15 @@ static const char *vanishing_reason(const struct alert_event *event)
 }
 
 /* Writes a row for each of the first ROWS_MAX instances of the service that left the registry without deregistering,
- * and counts all of them in x->n_expired. Does nothing if the name has no service label (match.owner). */
+ * and counts all of them in x->n_expired. Does nothing if the name has no service label. */
 static void write_vanished(struct explanation *x)
 {
-    if (x->match.owner[0] == '\0')
+    if (x->match.service_label[0] == '\0')
         return;
     struct alert *at = NULL;
     for (;;) {
         const struct alert_event *event =
-            alert_next_vanished(x->context->alerts, x->context->client, x->match.owner, &at);
+            alert_next_vanished(x->context->alerts, x->context->client, x->match.service_label, &at);
         if (event == NULL)
             return;
         x->n_expired++;
@@ -302,10 +302,10 @@ PRINTF_LIKE(2, 3) static void add_sentence(struct explanation *x, const char *fm
 static const char *find_similar_service(const struct explanation *x)
 {
     const struct render_context *context = x->context;
-    if (x->match.owner[0] == '\0')
+    if (x->match.service_label[0] == '\0')
         return NULL;
     struct nearest near;
-    nearest_init(&near, x->match.owner);
+    nearest_init(&near, x->match.service_label);
     size_t n_candidates = 0;
     for (const struct service *s = registry_each(context->registry, NULL); s != NULL;
          s = registry_each(context->registry, s)) {
@@ -394,7 +394,7 @@ static void describe_match(struct explanation *x, const char *name)
                      with, label, x->n_served, x->has_last_resorts ? " as a last resort" : "");
     else if (x->service != NULL)
         describe_unknown_label(x);
-    else if (!access_allows(x->context->client, RIGHT_READ, x->match.owner))
+    else if (!access_allows(x->context->client, RIGHT_READ, x->match.service_label))
         add_sentence(x,
                      "No static record has this name, but a wildcard, delegation or DNAME may cover it, or a service "
                      "that the token may not read.");
@@ -411,7 +411,7 @@ static void describe_match(struct explanation *x, const char *name)
 static void describe_name(struct explanation *x)
 {
     if (x->service == NULL) {
-        describe_match(x, x->match.owner);
+        describe_match(x, x->match.service_label);
         if (x->match.is_static || x->n_expired > 0)
             return;
         const char *similar = find_similar_service(x);
@@ -564,7 +564,7 @@ static void hide_unreadable(const struct access_client *c, struct publish_lookup
 }
 
 /* Returns the service that the name matches, or else the one called `text`, or else the one in the name's service label
- * (match.owner), as when only the tag or instance ID is unknown. Returns NULL if there is none to read. */
+ * (match.service_label), as when only the tag or instance ID is unknown. Returns NULL if there is none to read. */
 static const struct service *find_service(const struct explanation *x, const char *text)
 {
     if (x->match.service != NULL)
@@ -572,7 +572,7 @@ static const struct service *find_service(const struct explanation *x, const cha
     const struct service *named = readable_service(x->context, text);
     if (named != NULL)
         return named;
-    return readable_service(x->context, x->match.owner);
+    return readable_service(x->context, x->match.service_label);
 }
 
 static const char *source_of(const struct instance *i)
@@ -639,10 +639,10 @@ static bool may_explain(const struct explanation *x)
 {
     if (x->service != NULL || x->match.n_at_address > 0)
         return true;
-    if (x->match.is_static || x->match.has_static_owner)
+    if (x->match.is_static || x->match.is_service_static)
         return true;
-    bool has_owner = x->match.owner[0] != '\0';
-    return access_allows(x->context->client, RIGHT_READ, has_owner ? x->match.owner : NULL);
+    bool has_label = x->match.service_label[0] != '\0';
+    return access_allows(x->context->client, RIGHT_READ, has_label ? x->match.service_label : NULL);
 }
 
 /* Returns ERR_NOPERM with a message for the name `text`, which may be a mistyped name in the client's scope. */
@@ -671,7 +671,7 @@ int explain_name(const struct render_context *context, const char *text, const c
     bool is_unmatched = x.match.service == NULL && !x.match.is_static;
     if (is_unmatched &&
         is_vanished_service(context, text)) /* A name with a dot is not the service label of any name. */
-        label_fold(text, x.match.owner);
+        label_fold(text, x.match.service_label);
     x.service = find_service(&x, text);
     if (!may_explain(&x))
         return deny(&x, text, e);

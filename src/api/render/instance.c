@@ -114,11 +114,11 @@ static void write_attributes(struct writer *w, const struct render_context *cont
  * lease slightly later than it granted. */
 static void write_lease(struct writer *w, const struct render_context *context, const struct instance *i)
 {
-    bool is_owned_elsewhere = i->owner != NULL;
+    bool is_owned_elsewhere = i->remote_owner != NULL;
     uint64_t remaining_ms = render_remaining_ms(context, i->deadline_ms);
 
     writer_number(w, "lease_ms", i->spec->lease_ms);
-    writer_text(w, "owner", is_owned_elsewhere ? i->owner->name : NULL);
+    writer_text(w, "owner", is_owned_elsewhere ? i->remote_owner->name : NULL);
     if (is_owned_elsewhere || i->deadline_ms == UINT64_MAX)
         writer_null(w, "remaining_ms");
     else
@@ -160,9 +160,9 @@ static void write_rare_fields(struct writer *w, const struct render_context *con
         writer_text(w, "cause", cause);
     if (instance_is_overdue(i) && !spec_is_checked_by_server(i->spec, i->service->policy.check))
         writer_text(w, "overdue", checks_reason(i->checks, reason));
-    if (i->is_silent && i->owner == NULL)
+    if (i->is_silent && i->remote_owner == NULL)
         writer_number(w, "silent_ms", elapsed_ms(context, i->checks->renewed_ms));
-    else if (instance_is_overdue(i) && i->owner == NULL) /* The store cannot mark it as silent. */
+    else if (instance_is_overdue(i) && i->remote_owner == NULL) /* The store cannot mark it as silent. */
         writer_number(w, "silent_ms", i->checks->renew_timeout_ms);
     if (instance_has_lost_address(i, i->spec))
         writer_text(w, "address_lost", LOST_ADDRESS_REASON);

@@ -9,7 +9,7 @@
 
 /* Returns "live" for a node with an etcd session. One without is "disconnected" until it is declared "down". A
  * node that is being removed on purpose is "leaving". */
-static const char *state_name(const struct owner *node, const struct node_report *report)
+static const char *state_name(const struct node_info *node, const struct node_report *report)
 {
     bool has_session = report->address != NULL;
 
@@ -23,7 +23,7 @@ static const char *state_name(const struct owner *node, const struct node_report
 /* ── settings that should agree ── */
 
 /* Returns the digest of a node with a session, or NULL. */
-static const char *digest_of(const struct node_list *nodes, const struct owner *node)
+static const char *digest_of(const struct node_list *nodes, const struct node_info *node)
 {
     struct node_report report;
 
@@ -35,7 +35,7 @@ static size_t count_equal(const struct node_list *nodes, const char *digest)
 {
     size_t n = 0;
 
-    for (const struct owner *node = nodes->self; node != NULL; node = node->next) {
+    for (const struct node_info *node = nodes->self; node != NULL; node = node->next) {
         const char *other = digest_of(nodes, node);
         if (cstr_equal(other, digest))
             n++;
@@ -45,12 +45,12 @@ static size_t count_equal(const struct node_list *nodes, const char *digest)
 
 /* Returns the node with which the others are compared: the first by name of those with the most common settings. It is
  * NULL if no node has a digest. */
-static const struct owner *find_reference(const struct node_list *nodes)
+static const struct node_info *find_reference(const struct node_list *nodes)
 {
-    const struct owner *best = NULL;
+    const struct node_info *best = NULL;
     size_t n_best = 0;
 
-    for (const struct owner *node = nodes->self; node != NULL; node = node->next) {
+    for (const struct node_info *node = nodes->self; node != NULL; node = node->next) {
         const char *digest = digest_of(nodes, node);
         if (digest == NULL)
             continue;
@@ -66,13 +66,13 @@ static const struct owner *find_reference(const struct node_list *nodes)
 
 struct comparison {
     const struct node_list *nodes;
-    const struct owner *reference;
+    const struct node_info *reference;
     bool
         shows_names; /* The names of sections include those of services, which the client may not be allowed to read. */
 };
 
 /* Writes the settings in which a node differs from the reference node, and that node's name if there are any. */
-static void write_differences(struct writer *w, const struct comparison *c, const struct owner *node)
+static void write_differences(struct writer *w, const struct comparison *c, const struct node_info *node)
 {
     char name[DIGEST_NAME_MAX], previous[DIGEST_NAME_MAX] = "";
     struct digest_cursor cursor = {.a = "", .b = ""};
@@ -96,12 +96,12 @@ static void write_differences(struct writer *w, const struct comparison *c, cons
 /* ── nodes ── */
 
 /* Returns the member of the cluster whose name follows `previous`, or NULL after the last one. */
-static const struct owner *next_by_name(const struct node_list *nodes, const char *previous)
+static const struct node_info *next_by_name(const struct node_list *nodes, const char *previous)
 {
-    const struct owner *next = NULL;
+    const struct node_info *next = NULL;
     struct node_report report;
 
-    for (const struct owner *node = nodes->self; node != NULL; node = node->next) {
+    for (const struct node_info *node = nodes->self; node != NULL; node = node->next) {
         if (strcmp(node->name, previous) <= 0 || !nodes->report(nodes, node, &report))
             continue;
         if (next == NULL || strcmp(node->name, next->name) < 0)
@@ -110,7 +110,7 @@ static const struct owner *next_by_name(const struct node_list *nodes, const cha
     return next;
 }
 
-static void write_node(struct writer *w, const struct comparison *c, const struct owner *node)
+static void write_node(struct writer *w, const struct comparison *c, const struct node_info *node)
 {
     const struct node_list *nodes = c->nodes;
     struct node_report report;
@@ -138,7 +138,8 @@ void render_nodes(struct writer *w, const char *key, const struct render_context
         const struct comparison c = {.nodes = nodes,
                                      .reference = find_reference(nodes),
                                      .shows_names = access_allows(context->client, RIGHT_ADMIN, NULL)};
-        for (const struct owner *node = next_by_name(nodes, ""); node != NULL; node = next_by_name(nodes, node->name))
+        for (const struct node_info *node = next_by_name(nodes, ""); node != NULL;
+             node = next_by_name(nodes, node->name))
             write_node(w, &c, node);
     }
     writer_close_array(w);

@@ -430,11 +430,11 @@ static bool delegate(void *arg, const struct suspicion_task *task)
         (void)message_send_to_witnesses(c->deps.membership, q);
         return has_node(c, node_is_working_peer);
     }
-    if (i->owner == NULL)
+    if (i->remote_owner == NULL)
         return false;
     q.kind = PEER_SUSPICION;
     q.value = task->action == SUSPICION_RAISE;
-    message_send(c->deps.membership, node_of_owner(c->deps.membership, i->owner), q);
+    message_send(c->deps.membership, node_of_info(c->deps.membership, i->remote_owner), q);
     return true;
 }
 
@@ -592,7 +592,7 @@ static bool should_take_over(const struct confirmer *c, const struct peer_probe 
     if (!has_succeeded || p->request.kind != PEER_TAKEOVER || !cluster_store_can_write(c->deps.store))
         return false;
     const struct instance *i = registry_find(c->registry, p->service, p->spec->id);
-    return i != NULL && i->owner == &p->from->owner;
+    return i != NULL && i->remote_owner == &p->from->info;
 }
 
 /* Passes on the result of a probe, takes over the instance if it was offered and is reachable, and frees the slot. */

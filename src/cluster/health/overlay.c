@@ -86,7 +86,7 @@ void overlay_free(struct overlay *o)
 
 static const struct node *owner_of(const struct overlay *o, const struct instance *i)
 {
-    return node_of_owner(o->deps.membership, i->owner);
+    return node_of_info(o->deps.membership, i->remote_owner);
 }
 
 /* Returns the time that the cluster needs after an outage to store all results, including those of dead owners. */
@@ -114,9 +114,9 @@ static struct verdict verdict_with(const struct instance *i, struct verdict v)
 static bool has_offline_host(const struct overlay *o, const struct instance *i)
 {
     const struct node *owner = owner_of(o, i);
-    bool is_long_offline = owner->owner.unreachable_ms >= GRADE_PATIENCE_MS;
+    bool is_long_offline = owner->info.unreachable_ms >= GRADE_PATIENCE_MS;
     if (i->state == STATE_CRITICAL) /* The pings end when the node is down, shortly before that is stored. */
-        is_long_offline = is_long_offline || owner->owner.is_down;
+        is_long_offline = is_long_offline || owner->info.is_down;
     else
         is_long_offline = is_long_offline && o->ctx->now_ms < o->settled_ms;
     bool is_offline = owner->heartbeat.is_offline || is_long_offline;
@@ -126,7 +126,7 @@ static bool has_offline_host(const struct overlay *o, const struct instance *i)
 /* Returns whether the instance seems to have died together with its owner, which cannot say so. */
 static bool is_suspected_with_owner(const struct overlay *o, const struct instance *i)
 {
-    if (i->owner == NULL || !stand_in_is_needed_for(owner_of(o, i)))
+    if (i->remote_owner == NULL || !stand_in_is_needed_for(owner_of(o, i)))
         return false;
     return suspicions_include(core_suspicions(o->deps.core), i) && !instance_has_only_standbys(i);
 }
@@ -139,7 +139,7 @@ static struct verdict local_verdict(const struct overlay *o, const struct instan
     struct evidence ev = instance_evidence(i, o->deps.time->now_ms);
     silent_clients_add_evidence(&o->clients, i, &ev);
     if (has_offline_host(o, i))
-        ev.probed = (struct observation){SIGN_NO_REPLY, (uint32_t)owner_of(o, i)->owner.unreachable_ms};
+        ev.probed = (struct observation){SIGN_NO_REPLY, (uint32_t)owner_of(o, i)->info.unreachable_ms};
     ev.is_suspected |= is_suspected_with_owner(o, i);
     if (o->is_isolated)
         ev.sighted_ms = 0;
@@ -303,7 +303,7 @@ static struct verdict best_verdict(const struct overlay *o, const struct instanc
     const struct report *r = find_report(o, i);
     bool is_recent = r != NULL && !r->is_from_snapshot && o->ctx->now_ms < r->received_ms + CURRENT_MS;
     bool is_repeated = is_recent && !owner_of(o, i)->heartbeat.has_failed;
-    if (i->owner != NULL && !is_repeated && has_local_evidence(o, i))
+    if (i->remote_owner != NULL && !is_repeated && has_local_evidence(o, i))
         return local_verdict(o, i);
     return r != NULL ? r->verdict : NO_VERDICT;
 }
@@ -395,7 +395,7 @@ static void start_scan(struct overlay *o)
  * without etcd and inherited one that is bound to its host. */
 static bool is_judged_here(const struct overlay *o, const struct instance *i)
 {
-    if (i->owner == NULL)
+    if (i->remote_owner == NULL)
         return true;
     return node_is_self(owner_of(o, i)) && cluster_store_is_bound(o->deps.store, i->service->name, i->spec->id);
 }
@@ -404,7 +404,7 @@ static bool is_judged_here(const struct overlay *o, const struct instance *i)
  * updates the state. */
 static void visit(struct overlay *o, struct instance *i)
 {
-    if (i->owner != NULL) {
+    if (i->remote_owner != NULL) {
         const struct node *owner = owner_of(o, i);
         if (stand_in_is_needed_for(owner))
             suspicions_owner_failed(core_suspicions(o->deps.core), i, owner->heartbeat.failing_since_ms);

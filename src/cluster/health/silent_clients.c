@@ -67,7 +67,7 @@ void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64
     s->hearing = (struct hearing){.first_host = 0};
     s->has_etcd = !lacks_etcd;
     bool was_deaf = was_listening && s->is_deaf; /* A session does not make up for what it has missed. */
-    s->is_deaf = is_full && (was_deaf || !node_has_session(node_of_owner(s->deps->membership, NULL)));
+    s->is_deaf = is_full && (was_deaf || !node_has_session(node_of_info(s->deps->membership, NULL)));
     s->has_failed_nodes = count_failed_nodes(s->deps->membership) > 1;
     s->settled_ms = s->until_ms + settling_ms;
 }
@@ -124,7 +124,7 @@ static bool is_quiet(const struct silent_clients *s, const struct client_record 
 
 static const struct node *owner_of(const struct silent_clients *s, const struct instance *i)
 {
-    return node_of_owner(s->deps->membership, i->owner);
+    return node_of_info(s->deps->membership, i->remote_owner);
 }
 
 static bool has_live_owner(const struct silent_clients *s, const struct instance *i)

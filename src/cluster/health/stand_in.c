@@ -155,7 +155,7 @@ static size_t rank_of(const struct stand_ins *s, const struct node *owner, const
 /* Returns true if this node should run the instance's checks, and then charges them to the budget. */
 static bool admit(struct stand_ins *s, const struct instance *i)
 {
-    const struct node *owner = node_of_owner(s->deps->membership, i->owner);
+    const struct node *owner = node_of_info(s->deps->membership, i->remote_owner);
     bool continues = s->is_settling && instance_n_checks(i) > 0;
     /* An owner without a session may be a new process, which replies to pings but leaves its instances to adopters. */
     bool awaits_adoption = s->is_settling && !node_has_session(owner);

@@ -24,7 +24,7 @@ static bool is_in_ring(const struct node *n)
         return false;
     if (node_has_session(n))
         return true;
-    return n->n_instances > 0 && !n->owner.is_down;
+    return n->n_instances > 0 && !n->info.is_down;
 }
 
 static bool is_responsive_in_ring(const struct node *n)
@@ -131,7 +131,7 @@ static void ping_if_due(struct membership *m, struct node *n)
 static bool is_host_offline(const struct node *n, bool is_unresponsive, uint64_t now_ms)
 {
     const struct heartbeat *beat = &n->heartbeat;
-    if (n->owner.is_down) /* The pings have ended. The conclusion stands until the critical states are stored. */
+    if (n->info.is_down) /* The pings have ended. The conclusion stands until the critical states are stored. */
         return beat->is_offline;
     if (!is_unresponsive)
         return false;
@@ -153,9 +153,9 @@ static bool conclude(struct membership *m, struct node *n)
                     "its host does not respond to this node and a peer");
     beat->is_unresponsive = is_unresponsive;
     beat->is_offline = is_offline;
-    n->owner.unreachable_ms = 0;
+    n->info.unreachable_ms = 0;
     if (beat->unreachable_since_ms != 0) /* The first ping timed out on the established connection. */
-        n->owner.unreachable_ms = PING_MS + now_ms - beat->unreachable_since_ms;
+        n->info.unreachable_ms = PING_MS + now_ms - beat->unreachable_since_ms;
     return has_changed;
 }
 

@@ -17,11 +17,11 @@
 
 /* ── the node list ── */
 
-/* Implements node_list.report: describes the node `owner` in `out`. Returns true if clients should see it listed. */
-static bool report_owner(const struct node_list *list, const struct owner *owner, struct node_report *out)
+/* Implements node_list.report: describes the node `info` in `out`. Returns true if clients should see it listed. */
+static bool report_node(const struct node_list *list, const struct node_info *info, struct node_report *out)
 {
     const struct membership *m = CONTAINER_OF((uintptr_t)list, struct membership, node_list);
-    const struct node *n = CONTAINER_OF((uintptr_t)owner, struct node, owner);
+    const struct node *n = CONTAINER_OF((uintptr_t)info, struct node, info);
     *out = (struct node_report){.address = node_has_session(n) ? n->address : NULL,
                                 .is_leader = n == leader_node(m),
                                 .is_forgotten = n->is_forgotten,
@@ -32,13 +32,13 @@ static bool report_owner(const struct node_list *list, const struct owner *owner
 }
 
 /* Implements node_list.find. */
-static const struct owner *find_owner(const struct node_list *list, const char *name)
+static const struct node_info *find_node_info(const struct node_list *list, const char *name)
 {
     const struct membership *m = CONTAINER_OF((uintptr_t)list, struct membership, node_list);
     const struct node *n = node_find(m, name);
     if (n == NULL)
         return NULL;
-    return &n->owner;
+    return &n->info;
 }
 
 /* Implements node_list.set_reads_consul. */
@@ -55,25 +55,25 @@ void node_set_host(struct node *n, const char *address)
     struct host_port parts;
     host_port_split(address, NULL, &parts);
     snprintf(host, sizeof(host), "%.*s", (int)sizeof(host) - 1, parts.host);
-    if (strcmp(host, n->owner.host) == 0)
+    if (strcmp(host, n->info.host) == 0)
         return;
-    strcpy(n->owner.host, host);
+    strcpy(n->info.host, host);
     n->membership->is_list_dirty = true;
 }
 
 void node_assume_host(struct node *n, const char *host)
 {
-    if (n->owner.host[0] == '\0')
-        CSTR_COPY(n->owner.host, host);
+    if (n->info.host[0] == '\0')
+        CSTR_COPY(n->info.host, host);
 }
 
 void liveness_init(struct membership *m)
 {
-    const struct owner *self = &m->self->owner;
+    const struct node_info *self = &m->self->info;
     node_set_host(m->self, m->ctx->options.address);
     m->node_list = (struct node_list){.self = self,
-                                      .find = find_owner,
-                                      .report = report_owner,
+                                      .find = find_node_info,
+                                      .report = report_node,
                                       .set_reads_consul = set_reads_consul,
                                       .feature_level = FEATURE_LEVEL_OLDEST};
     m->node_list.is_one_host = strcmp(self->host, "127.0.0.1") == 0 || strcmp(self->host, "::1") == 0;
@@ -125,7 +125,7 @@ static void try_to_reach(struct membership *m, struct node *n)
  * node cannot use etcd. Returns true if the period has ended, so that the node is down. */
 static bool run_grace_period(struct membership *m, struct node *n, bool has_etcd)
 {
-    if (!n->owner.is_down) {
+    if (!n->info.is_down) {
         if (!has_etcd)
             node_restart_grace(n); /* The node cannot return during an outage. */
         else if (n->n_instances > 0 && n->address != NULL)
@@ -138,19 +138,19 @@ static bool run_grace_period(struct membership *m, struct node *n, bool has_etcd
  * may ping it, and logs when it goes down with instances. Returns true if any of the three flags has changed. */
 static bool update_flags(struct membership *m, struct node *n, bool has_etcd)
 {
-    struct owner *o = &n->owner;
+    struct node_info *info = &n->info;
     bool is_live = node_has_session(n) || node_is_self(n);
-    bool is_listed = node_is_listed(n) && o->host[0] != '\0';
+    bool is_listed = node_is_listed(n) && info->host[0] != '\0';
     bool is_down = false;
     if (!is_live)
         is_down = run_grace_period(m, n, has_etcd);
-    if (is_down && !o->is_down && n->n_instances > 0)
+    if (is_down && !info->is_down && n->n_instances > 0)
         context_log(m->ctx, LOG_LEVEL_WARN, "node_down", n->name,
                     "its host-bound instances are critical until it returns");
-    bool has_changed = is_live != o->is_live || is_down != o->is_down || is_listed != o->is_listed;
-    o->is_live = is_live;
-    o->is_down = is_down;
-    o->is_listed = is_listed;
+    bool has_changed = is_live != info->is_live || is_down != info->is_down || is_listed != info->is_listed;
+    info->is_live = is_live;
+    info->is_down = is_down;
+    info->is_listed = is_listed;
     return has_changed;
 }
 
@@ -162,7 +162,7 @@ void liveness_begin(struct membership *m, struct replica_progress replica)
     m->node_list.is_isolated = replica.lacks_etcd && heartbeat_is_isolated(m);
     m->node_list.feeder = NULL;
     if (replica.feeder != NULL)
-        m->node_list.feeder = &replica.feeder->owner;
+        m->node_list.feeder = &replica.feeder->info;
     bool has_etcd = !replica.is_paused && session_fence(m) != 0 && m->ctx->full_ms == 0;
     LIST_FOR_EACH (struct node, n, &m->nodes, link)
         if (update_flags(m, n, has_etcd))

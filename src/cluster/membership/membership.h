@@ -42,10 +42,10 @@ struct peer_clock {
     uint64_t received_ms, expiry_ms;
 };
 
-/* A cluster node, possibly this one. Freed only with the membership, because the registry holds pointers to `owner`.
+/* A cluster node, possibly this one. Freed only with the membership, because the registry holds pointers to `info`.
  * Other parts only read it. */
 struct node {
-    struct owner owner;
+    struct node_info info;
     struct membership *membership;
     struct map_node by_name;
     struct list link;       /* In membership_nodes. */
@@ -84,8 +84,8 @@ const struct list *membership_nodes(const struct membership *m);      /* All nod
 struct node *node_find(const struct membership *m, const char *name); /* Returns NULL if there is none. */
 struct node *node_find_or_add(struct membership *m, const char *name); /* Returns NULL if out of memory. */
 uint64_t membership_process_count(const struct membership *m);         /* Grows with each new token or ns_offer. */
-/* Returns the node that the registry knows as `owner`, where NULL stands for this node. */
-const struct node *node_of_owner(const struct membership *m, const struct owner *owner);
+/* Returns the node that the registry knows as `info`, where NULL stands for this node. */
+const struct node *node_of_info(const struct membership *m, const struct node_info *info);
 
 bool node_is_self(const struct node *n);
 bool node_has_session(const struct node *n);

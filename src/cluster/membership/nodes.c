@@ -121,22 +121,22 @@ struct node *node_find_or_add(struct membership *m, const char *name)
         return NULL;
     *n = (struct node){.membership = m, .dead_ms = m->ctx->now_ms, .grace_from_ms = m->ctx->now_ms};
     memcpy(n->name, name, len + 1);
-    n->owner.name = n->name;
+    n->info.name = n->name;
     n->name_hash = hash_bytes(name, len, 0);
     if (!list_is_empty(&m->nodes)) {
         struct node *previous = CONTAINER_OF(m->nodes.prev, struct node, link);
-        previous->owner.next = &n->owner;
+        previous->info.next = &n->info;
     }
     list_push(&m->nodes, &n->link);
     map_insert(&m->nodes_by_name, &n->by_name, context_hash(m->ctx, name));
     return n;
 }
 
-const struct node *node_of_owner(const struct membership *m, const struct owner *owner)
+const struct node *node_of_info(const struct membership *m, const struct node_info *info)
 {
-    if (owner == NULL)
+    if (info == NULL)
         return m->self;
-    return CONTAINER_OF((uintptr_t)owner, struct node, owner);
+    return CONTAINER_OF((uintptr_t)info, struct node, info);
 }
 
 bool node_is_self(const struct node *n)
@@ -253,9 +253,9 @@ static void node_left(struct node *n)
 
 static void set_ns_offer(struct node *n, const char *offer)
 {
-    if (strcmp(n->owner.ns_offer, offer) == 0)
+    if (strcmp(n->info.ns_offer, offer) == 0)
         return;
-    CSTR_COPY(n->owner.ns_offer, offer);
+    CSTR_COPY(n->info.ns_offer, offer);
     n->membership->is_list_dirty = true;
     n->membership->n_processes++;
 }
@@ -282,7 +282,7 @@ int node_set_key(struct node *n, const struct node_value *value, int64_t revisio
     n->key_revision = revision;
     n->clock_skew_s = (int64_t)(uint32_t)value->clock_ahead_s - (uint32_t)value->clock_behind_s;
     n->is_forgotten = mark_applies(n);
-    n->owner.reads_consul = value->reads_consul != 0;
+    n->info.reads_consul = value->reads_consul != 0;
     node_set_host(n, address);
     set_ns_offer(n, cstr_or_empty(value->ns_offer));
     return 0;

@@ -49,7 +49,7 @@ static bool ranks_first(const struct cluster_store *s, const struct node *owner,
 static uint64_t orphaned_ms(const struct cluster_store *s, const struct node *owner)
 {
     const struct node *self = s->keys.self->node;
-    if (owner->owner.is_down)
+    if (owner->info.is_down)
         return owner->grace_from_ms + s->ctx->options.grace_ms;
     uint64_t since_ms = owner->dead_ms;
     if (since_ms <= self->joined_ms) /* An outage may have ended both sessions, so let the owner return too. */
@@ -159,7 +159,7 @@ static bool should_adopt(const struct cluster_store *s, const struct key *k)
     if (k->binding == KEY_MOVABLE || is_abandoned(s, k))
         return has_waited_for_rank(s, k);
     /* A host-bound instance keeps its owner. The write only makes it critical. */
-    return k->binding == KEY_BOUND && k->owner->node->owner.is_down && has_waited_for_rank(s, k);
+    return k->binding == KEY_BOUND && k->owner->node->info.is_down && has_waited_for_rank(s, k);
 }
 
 /* Starts the write that should_adopt has selected. Returns 0 or ERR_NOMEM. */
@@ -221,7 +221,7 @@ static void purge_lost(struct cluster_store *s)
 static void hasten_scans_of_down_nodes(struct cluster_store *s)
 {
     LIST_FOR_EACH (struct key_owner, owner, &s->keys.owners, link) {
-        bool is_down = owner->node->owner.is_down;
+        bool is_down = owner->node->info.is_down;
         if (is_down && !owner->was_down)
             owner->scan_ms = s->ctx->now_ms;
         owner->was_down = is_down;

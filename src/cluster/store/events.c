@@ -130,7 +130,7 @@ static int apply_instance(struct cluster_store *s, struct key *k, const struct r
      * process may still renew its lease. */
     k->is_inherited = owner == s->keys.self && !session_status(s->membership)->had_key;
     if (owner != s->keys.self || k->is_inherited)
-        instance.owner = &owner->node->owner;
+        instance.remote_owner = &owner->node->info;
     return queue_change(s, k->path, &instance, txn);
 }
 

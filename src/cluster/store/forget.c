@@ -77,7 +77,7 @@ static void purge(struct cluster_store *s, const struct node *n)
 /* A node that is not down yet may only have lost etcd, and its peers then need the copy of its node key. */
 static bool needs_purge(const struct cluster_store *s, const struct node *n)
 {
-    return n->is_forgotten && n->owner.is_down && copy_token(s->membership, n->name) != NULL;
+    return n->is_forgotten && n->info.is_down && copy_token(s->membership, n->name) != NULL;
 }
 
 void forget_begin(struct cluster_store *s)

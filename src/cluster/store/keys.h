@@ -18,7 +18,7 @@ struct key_owner {
     uint64_t adopted_ms; /* When the node last adopted an instance from a dead node. */
     uint64_t scan_ms;    /* When the next adoption scan of its keys starts. */
     uint64_t scan_left;  /* Keys left in the current scan. */
-    bool was_down;       /* node->owner.is_down in the previous event loop iteration. */
+    bool was_down;       /* node->info.is_down in the previous event loop iteration. */
 };
 
 /* How an instance depends on its owner. */

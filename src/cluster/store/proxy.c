@@ -72,7 +72,7 @@ static void send_request(struct cluster_store *s, const struct store_op *op, con
 
 int proxy_submit(struct cluster_store *s, const struct store_op *op)
 {
-    const struct node *owner = node_of_owner(s->membership, op->owner);
+    const struct node *owner = node_of_info(s->membership, op->remote_owner);
     struct item *i = item_new(UPDATE_DONE, op->ticket);
     if (i == NULL)
         return ERR_NOMEM;

@@ -109,7 +109,7 @@ static void write_instance(const struct store_op *op, const char *owner, struct 
     };
     if (finding_is_notable(op->finding))
         h.finding = finding_rules[op->finding].name;
-    if (op->state == STATE_CRITICAL && op->owner != NULL && op->owner->is_down)
+    if (op->state == STATE_CRITICAL && op->remote_owner != NULL && op->remote_owner->is_down)
         h.reason = NODE_DOWN_REASON;
     else if (op->state == STATE_CRITICAL && op->has_lost_address)
         h.reason = LOST_ADDRESS_REASON;

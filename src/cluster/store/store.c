@@ -130,7 +130,7 @@ int cluster_store_preload(struct cluster_store *s, const struct store_record *sa
     k->binding = key_binding_of(s, saved->spec, verdict_of(saved->state, saved->finding));
     s->snapshot_revision = snapshot_revision;
     struct store_record update = *saved;
-    update.owner = &s->keys.self->node->owner;
+    update.remote_owner = &s->keys.self->node->info;
     return updates_add(s, path, &update, 0, PRELOADED_REVISION);
 }
 

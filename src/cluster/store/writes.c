@@ -183,8 +183,8 @@ static struct key_owner *owner_to_write(struct cluster_store *s, const struct st
 {
     if (op->kind == STORE_PUT && spec_is_bound(op->spec))
         return key_owner_find_or_add(s, attribute_text(op->spec, ATTRIBUTE_NODE));
-    if (op->owner != NULL)
-        return key_owner_find_or_add(s, op->owner->name);
+    if (op->remote_owner != NULL)
+        return key_owner_find_or_add(s, op->remote_owner->name);
     return s->keys.self;
 }
 
@@ -273,7 +273,7 @@ int writes_submit(struct cluster_store *s, const struct store_op *op)
     if (w == NULL)
         return ERR_NOMEM;
     if (owner != s->keys.self)
-        w->item.update.owner = &owner->node->owner;
+        w->item.update.remote_owner = &owner->node->info;
     if (op->kind == STORE_DELETE) {
         w->reason = op->reason;
         if (op->hold_ms > 0)

@@ -85,8 +85,8 @@ struct active_probe {
     enum probe_cost cost;
     uint32_t epoch;
     uint16_t check;
-    struct instance_spec *spec, *check_owner; /* both are counted references */
-    struct check_spec check_spec;             /* with this probe's timeout; its strings belong to check_owner */
+    struct instance_spec *spec, *check_source; /* both are counted references */
+    struct check_spec check_spec;              /* with this probe's timeout; its strings belong to check_source */
     char service[SERVICE_NAME_MAX + 1];
 };
 
@@ -135,7 +135,7 @@ static void run_free(struct active_probe *run)
     if (run == NULL)
         return;
     spec_unref(run->spec);
-    spec_unref(run->check_owner);
+    spec_unref(run->check_source);
     free(run);
 }
 
@@ -190,7 +190,7 @@ static struct budget_account *account_of(const struct slot *s)
 /* Replaces the slot's contribution to the probe budget with `cost`. After an adoption, it moves to the other budget. */
 static void slot_set_cost(struct slot *s, uint8_t cost)
 {
-    bool is_stand_in = s->plan->instance->owner != NULL;
+    bool is_stand_in = s->plan->instance->remote_owner != NULL;
     if (is_stand_in != s->is_stand_in) {
         budget_charge(account_of(s), s->budget_class, s->cost, 0);
         s->cost = 0;
@@ -502,7 +502,7 @@ static struct active_probe *run_new(struct health *h, struct slot *s, uint64_t n
         .epoch = s->plan->epoch,
         .check = check,
         .spec = spec_ref(i->spec),
-        .check_owner = spec_ref(i->checks->owner),
+        .check_source = spec_ref(i->checks->source),
         .check_spec = i->checks->specs[check],
     };
     run->check_spec.timeout_ms = choose_timeout_ms(s, check);

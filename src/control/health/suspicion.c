@@ -168,7 +168,7 @@ static bool is_up(const struct instance *i)
 
 static bool is_kept_on_other_node(const struct instance *i)
 {
-    return i->owner != NULL && !keeper_host_is_remote(spec_keeper_host(i->spec));
+    return i->remote_owner != NULL && !keeper_host_is_remote(spec_keeper_host(i->spec));
 }
 
 /* Starts the first probe if it is needed, which it is only on a node that may later have a reason for a burst. */

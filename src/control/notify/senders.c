@@ -82,7 +82,7 @@ bool senders_has_notifier(const struct senders *s, const char *id)
 /* Returns true if `other` comes before this node, which does not lead. During an etcd outage, the last leader stays
  * first, as the other nodes assume. A node comes last without a session, and if it is isolated, because it may then
  * take working services for dead. */
-static bool precedes_self(const struct node_list *nodes, const struct owner *other)
+static bool precedes_self(const struct node_list *nodes, const struct node_info *other)
 {
     struct node_report own, report;
     (void)nodes->report(nodes, nodes->self, &own);
@@ -98,7 +98,7 @@ uint64_t senders_choose(struct senders *s, bool is_leader, uint64_t sending, uin
 {
     uint64_t wanted = notify_all_bits(s->notify);
     if (!is_leader) {
-        for (const struct owner *other = s->nodes->self->next; other != NULL && wanted != 0; other = other->next)
+        for (const struct node_info *other = s->nodes->self->next; other != NULL && wanted != 0; other = other->next)
             if (precedes_self(s->nodes, other))
                 wanted &= ~senders_notifiers_of(s, other->name);
     }

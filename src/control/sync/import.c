@@ -58,7 +58,7 @@ static uint64_t hash_name(const struct import *m, const char *service, const cha
 }
 
 /* Returns the key that currently defines the named instance, or NULL. */
-static struct import_key *find_owner(const struct import *m, const char *service, const char *id)
+static struct import_key *find_source_key(const struct import *m, const char *service, const char *id)
 {
     MAP_FOR_EACH_HASH (struct import_key, key, &m->instances, by_name, hash_name(m, service, id))
         if (has_name(&key->instance, service, id))
@@ -68,7 +68,7 @@ static struct import_key *find_owner(const struct import *m, const char *service
 
 const struct import_instance *import_find(const struct import *m, const char *service, const char *id)
 {
-    const struct import_key *k = find_owner(m, service, id);
+    const struct import_key *k = find_source_key(m, service, id);
     return k != NULL ? &k->instance : NULL;
 }
 
@@ -141,13 +141,13 @@ static int add_instance(struct import_key *k)
     struct err e;
     const char *service = k->instance.service;
     const char *id = k->instance.spec->id;
-    const struct import_key *owner = find_owner(m, service, id);
+    const struct import_key *source_key = find_source_key(m, service, id);
     int rc;
-    if (owner == NULL || owner == k)
+    if (source_key == NULL || source_key == k)
         rc = m->sink.add(m->sink.arg, &k->instance, k->key, &e);
     else
         rc = err_set(&e, ERR_BADARG, "instance \"%s\" of service \"%s\" is already imported from the key %.128s", id,
-                     service, owner->key);
+                     service, source_key->key);
     if (rc == ERR_NOMEM)
         return rc;
     if (rc != 0) {

@@ -57,13 +57,13 @@ static int receive_greeting(struct incoming_upgrade *u, struct err *e)
  * message has one letter per descriptor, which is 's' if systemd has opened it. */
 static int take_sockets(const struct handover_message *m, struct inherited *inherited)
 {
-    const char *owners = handover_arguments(m, HANDOVER_SOCKETS);
+    const char *origins = handover_arguments(m, HANDOVER_SOCKETS);
     int rc = 0;
-    if (owners == NULL || strlen(owners) != m->n_fds)
+    if (origins == NULL || strlen(origins) != m->n_fds)
         rc = ERR_FORMAT;
     for (size_t i = 0; i < m->n_fds; i++)
         if (rc == 0)
-            rc = inherited_add(inherited, m->fds[i], owners[i] == 's' ? SOCKET_IS_SYSTEMD : SOCKET_IS_INHERITED);
+            rc = inherited_add(inherited, m->fds[i], origins[i] == 's' ? SOCKET_IS_SYSTEMD : SOCKET_IS_INHERITED);
         else
             close(m->fds[i]);
     return rc;

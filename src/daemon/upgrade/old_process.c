@@ -94,12 +94,12 @@ static int batch_flush(struct socket_batch *batch)
 
 /* Adds a listening socket to the next message, with the letter 's' if systemd has opened it and 'r' otherwise. Sends
  * the message when it is full. */
-static int batch_add(void *arg, int fd, enum socket_owner owner)
+static int batch_add(void *arg, int fd, enum socket_origin origin)
 {
     struct socket_batch *batch = arg;
     struct handover_message *m = &batch->message;
     m->fds[m->n_fds++] = fd;
-    strcat(m->text, owner == SOCKET_IS_SYSTEMD ? "s" : "r");
+    strcat(m->text, origin == SOCKET_IS_SYSTEMD ? "s" : "r");
     if (m->n_fds == HANDOVER_FDS_MAX)
         return batch_flush(batch);
     return 0;

@@ -1,5 +1,5 @@
 /* The control thread appends each change to a ring. The change that it displaces moves to the array `older`. When that
- * is full, it is thinned to half its size, at the expense of the owners that have the most changes in it.
+ * is full, it is thinned to half its size, at the expense of the tenants that have the most changes in it.
  *
  *     older: [db 12][web 40][api 54][api 55]     ring: [api 57][api 58][web 61][api 62]
  *     gaps:  api up to 53
@@ -28,11 +28,11 @@ struct gap {
     char service[SERVICE_NAME_MAX + 1];
 };
 
-/* Scratch space of thin_older. The rank of a change is the number of newer ones with the same owner. */
-struct owner_ranks {
+/* Scratch space of thin_older. The rank of a change is the number of newer ones with the same tenant. */
+struct tenant_ranks {
     uint16_t rank[CHANGELOG_OLDER_MAX];        /* by index in `older` */
     uint16_t n_with_rank[CHANGELOG_OLDER_MAX]; /* by rank */
-    uint16_t latest_seen[TALLY_SLOTS];         /* hash table by owner: an index in `older` plus 1, or 0 if unused */
+    uint16_t latest_seen[TALLY_SLOTS];         /* hash table by tenant: an index in `older` plus 1, or 0 if unused */
 };
 
 struct changelog {
@@ -44,7 +44,7 @@ struct changelog {
     uint64_t unknown_until;  /* up to this revision, any service may have lost changes */
     struct gap gaps[GAPS_MAX];
     uint32_t n_gaps;
-    struct owner_ranks ranking;
+    struct tenant_ranks ranking;
 };
 
 int changelog_new(uint32_t cap, uint64_t first_revision, struct changelog **out)
@@ -148,12 +148,12 @@ static void drop(struct changelog *c, struct change *x)
     change_fini(x);
 }
 
-/* Returns the slot of `owner` in ranking.latest_seen, or the unused one that it may take. */
-static uint16_t *slot_of_owner(struct changelog *c, uint64_t owner)
+/* Returns the slot of `tenant` in ranking.latest_seen, or the unused one that it may take. */
+static uint16_t *slot_of_tenant(struct changelog *c, uint64_t tenant)
 {
-    for (uint64_t i = owner;; i++) {
+    for (uint64_t i = tenant;; i++) {
         uint16_t *slot = &c->ranking.latest_seen[i % TALLY_SLOTS];
-        if (*slot == 0 || c->older[*slot - 1].owner == owner)
+        if (*slot == 0 || c->older[*slot - 1].tenant == tenant)
             return slot;
     }
 }
@@ -161,12 +161,12 @@ static uint16_t *slot_of_owner(struct changelog *c, uint64_t owner)
 /* Fills in c->ranking. */
 static void rank_older(struct changelog *c)
 {
-    struct owner_ranks *r = &c->ranking;
+    struct tenant_ranks *r = &c->ranking;
 
     memset(r, 0, sizeof(*r));
     for (uint32_t end = c->n_older; end > 0; end--) {
         uint32_t i = end - 1;
-        uint16_t *slot = slot_of_owner(c, c->older[i].owner);
+        uint16_t *slot = slot_of_tenant(c, c->older[i].tenant);
         if (*slot != 0)
             r->rank[i] = r->rank[*slot - 1] + 1;
         r->n_with_rank[r->rank[i]]++;
@@ -177,7 +177,7 @@ static void rank_older(struct changelog *c)
 /* Drops the half of the older changes that has the highest ranks. Among equal ranks, the oldest go first. */
 static void thin_older(struct changelog *c)
 {
-    const struct owner_ranks *r = &c->ranking;
+    const struct tenant_ranks *r = &c->ranking;
     uint32_t n_excess = (c->n_older + 1) / 2;
     uint32_t last_rank = c->n_older - 1;
     uint32_t n_kept = 0;
@@ -217,7 +217,7 @@ static void retire_first(struct changelog *c)
 
 /* Returns who is charged for a change: the token that requested it, or else the token that registered the instance, or
  * else the service. `spec` is NULL for a setting. */
-static uint64_t owner_of(const struct change *x, const struct actor *by, const struct instance_spec *spec)
+static uint64_t tenant_of(const struct change *x, const struct actor *by, const struct instance_spec *spec)
 {
     if (actor_is_named(by))
         return hash_bytes(by->token, strlen(by->token), 0);
@@ -290,7 +290,7 @@ static void record_instance(struct changelog *c, const struct registry_change *x
     change.kind = x->kind;
     change.old_state = x->old_state;
     change.new_state = x->new_state;
-    change.owner = owner_of(&change, x->actor, spec);
+    change.tenant = tenant_of(&change, x->actor, spec);
     append(c, &change);
 }
 
@@ -303,7 +303,7 @@ static void record_setting(struct changelog *c, const struct setting_change *x, 
                             .actor = actor_format(x->actor, by),
                             .setting = setting_copy(x->setting)};
 
-    change.owner = owner_of(&change, x->actor, NULL);
+    change.tenant = tenant_of(&change, x->actor, NULL);
     if (change.setting == NULL)
         changelog_reset(c, x->revision);
     else

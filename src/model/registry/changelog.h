@@ -21,7 +21,7 @@ struct change {
     char *service;     /* An instance's service name in its original spelling, or the result of setting_service. */
     const char *actor; /* From actor_format, to save memory. All strings share the allocation of `service`. */
     struct registry_setting *setting; /* The new value or the deletion. NULL for an instance. */
-    uint64_t owner;                   /* A hash of the token or service that is charged for the entry. */
+    uint64_t tenant;                  /* A hash of the token or service that is charged for the entry. */
 
     /* The remaining members describe an instance after the change, or before it if it was removed. */
     enum change_kind kind;

@@ -34,7 +34,7 @@ struct service_entry *service_find(const struct registry *r, const char *name)
 
 void service_free(struct service_entry *s)
 {
-    spec_unref(s->check_owner);
+    spec_unref(s->check_source);
     free(s);
 }
 
@@ -56,7 +56,7 @@ int service_create(struct registry *r, const char *name, struct service_entry **
     s->pub.policy = r->defaults;
     s->pub.policy.check = r->defaults.check;
     if (s->pub.policy.check != NULL)
-        s->check_owner = spec_ref(r->default_check);
+        s->check_source = spec_ref(r->default_check);
     s->pub.is_hidden = !service_name_is_in_dns(name) || is_reserved(r, name, NULL);
     map_insert(&r->services, &s->pub.node, name_hash(r, folded, len));
     list_push(&r->order, &s->link);

@@ -37,10 +37,10 @@ struct service_entry {
     uint32_t n_blocks : 30; /* IDs that HOLD blocks. They have no author, so `account` is charged. */
     bool is_override_dirty : 1;
     bool is_answer_dirty : 1; /* The override of the answer mode has changed, which overrides_apply must report. */
-    struct instance_spec *check_owner; /* The block that contains policy.check, or NULL. */
-    struct account *account;           /* Of the first token that registered here, or NULL. */
-    uint64_t old_ttl_until_ms;         /* Until then, caches may hold records with a longer, pre-reload TTL. */
-    char names[];                      /* The original name, followed by the normalized name if it differs. */
+    struct instance_spec *check_source; /* The block that contains policy.check, or NULL. */
+    struct account *account;            /* Of the first token that registered here, or NULL. */
+    uint64_t old_ttl_until_ms;          /* Until then, caches may hold records with a longer, pre-reload TTL. */
+    char names[];                       /* The original name, followed by the normalized name if it differs. */
 };
 
 static inline struct entry *entry_of(struct instance *i)

@@ -105,7 +105,7 @@ struct service_policy {
 /* The health check state of an instance. */
 struct instance_checks {
     const struct check_spec *specs; /* `n` checks, from the instance spec or the service's default. */
-    struct instance_spec *owner;    /* Contains `specs`. Take a reference to use them after the next step. */
+    struct instance_spec *source;   /* Contains `specs`. Take a reference to use them after the next step. */
     /* Generation number, renewed whenever the checks change and never reused. Probe results from another epoch are
      * dropped. After CHANGE_POLICY, compare it for every instance of the service. */
     uint32_t epoch;
@@ -144,7 +144,7 @@ struct instance {
     uint64_t deadline_ms;
     struct instance_checks *checks; /* May be NULL if there are no checks or another node runs them. */
     /* The node that owns the lease, or NULL for this node. With a remote owner, deadline_ms is UINT64_MAX. */
-    struct owner *owner;
+    struct node_info *remote_owner;
     void *publish;                    /* Private to the publisher, which clears it when the instance is removed. */
     struct list link;                 /* In service->ordered while registered. */
     uint64_t registered_ms;           /* Time of the first registration, on the lease clock. */

@@ -123,7 +123,7 @@ static int sort_sections(const struct service_section *sections, size_t n, struc
 /* Returns whether the service's default check applies here: the instance has no checks, and this node owns it. */
 static bool uses_service_check(const struct entry *e)
 {
-    return entry_is_registered(e) && e->pub.spec->n_checks == 0 && e->pub.owner == NULL;
+    return entry_is_registered(e) && e->pub.spec->n_checks == 0 && e->pub.remote_owner == NULL;
 }
 
 /* Allocates check state for each instance that will use the service's new default check. */
@@ -150,7 +150,7 @@ static int plan_states(struct policy_plan *p)
 static int plan_service(struct reload *plan, struct service_entry *s, const struct service_policy *policy,
                         bool is_configured, bool is_new)
 {
-    bool is_check_new = !is_same_check(s->check_owner, policy->check);
+    bool is_check_new = !is_same_check(s->check_source, policy->check);
     bool is_same_section = is_configured == s->pub.is_configured && is_same_policy(policy, &s->pub.policy);
     if (is_same_section && !is_new && !is_check_new)
         return 0;
@@ -268,8 +268,8 @@ static void replace_checks(struct registry *r, struct policy_plan *p, uint64_t n
     must(n == p->n_states);
     p->n_states = 0;
     s->pub.check_changes++;
-    spec_unref(s->check_owner);
-    s->check_owner = p->check;
+    spec_unref(s->check_source);
+    s->check_source = p->check;
     p->check = NULL;
 }
 
@@ -286,7 +286,7 @@ static void apply_plan(struct registry *r, struct policy_plan *p, uint64_t now_m
     if (p->is_check_new)
         replace_checks(r, p, now_ms);
     s->pub.policy = p->policy;
-    s->pub.policy.check = check_of_block(s->check_owner);
+    s->pub.policy.check = check_of_block(s->check_source);
     s->pub.is_configured = p->is_configured;
     bool does_exist = service_exists(&s->pub);
     r->counts.services += (uint64_t)does_exist - (uint64_t)did_exist;

@@ -48,10 +48,10 @@ enum store_op_kind {
 #define NS_OFFER_MAX 160 /* A digit and three IP addresses. */
 
 /* A cluster node, which can own leases. The store owns this struct, which lives as long as the registry. */
-struct owner {
+struct node_info {
     const char *name;
     uint64_t n_instances;           /* Number of instances that the node owns; maintained by the registry. */
-    const struct owner *next;       /* In struct node_list. */
+    const struct node_info *next;   /* In struct node_list. */
     char host[IP_ADDRESS_TEXT_MAX]; /* Its last known IP address, or "". */
     char ns_offer[NS_OFFER_MAX];    /* Its addresses as a name server (daemon/ns_address.h), or "" if unknown. */
     uint64_t unreachable_ms;        /* For how long its host has neither accepted nor refused connections, or 0. */
@@ -63,7 +63,7 @@ struct owner {
 
 #define NODE_DOWN_REASON "the node of this instance is down" /* The stored health reason of a host-bound instance. */
 
-/* What operators see of a node beyond struct owner. */
+/* What operators see of a node beyond struct node_info. */
 struct node_report {
     const char *address; /* Its registration port, such as "10.0.0.5:5380", or NULL if it has no etcd session. */
     bool is_leader;
@@ -75,10 +75,10 @@ struct node_report {
 
 /* All nodes that this one has seen. The cluster owns the list. */
 struct node_list {
-    const struct owner *self;                                                    /* The first element. */
-    const struct owner *(*find)(const struct node_list *list, const char *name); /* Returns NULL if unknown. */
+    const struct node_info *self;                                                    /* The first element. */
+    const struct node_info *(*find)(const struct node_list *list, const char *name); /* Returns NULL if unknown. */
     /* Returns false for a node that operators no longer see, because it has left the cluster. */
-    bool (*report)(const struct node_list *list, const struct owner *node, struct node_report *out);
+    bool (*report)(const struct node_list *list, const struct node_info *node, struct node_report *out);
     /* Rewrites this node's key. self->reads_consul changes once etcd has delivered it, as on the other nodes. */
     void (*set_reads_consul)(const struct node_list *list, bool reads_consul);
     uint64_t version;  /* Increases when the address or a flag of a node changes. */
@@ -86,8 +86,8 @@ struct node_list {
     bool is_one_host;  /* This node's address is 127.0.0.1 or ::1, so all nodes share its loopback interface. */
     bool lacks_etcd;   /* This node has lost etcd. */
     bool is_isolated;  /* It has also lost its peers. */
-    const struct owner *feeder; /* The peer through which it still receives changes, or NULL. */
-    uint32_t feature_level;     /* The lowest of all nodes. Until the initial load, a snapshot's or the oldest. */
+    const struct node_info *feeder; /* The peer through which it still receives changes, or NULL. */
+    uint32_t feature_level;         /* The lowest of all nodes. Until the initial load, a snapshot's or the oldest. */
 };
 
 /* Returns the common feature level. `nodes` is NULL on a standalone server. */
@@ -156,9 +156,9 @@ struct store_op {
     /* The remaining members are used only in a cluster. */
     /* Expected revision of the stored record, or 0 if it must be absent. On a mismatch nothing is written. */
     uint64_t base;
-    struct owner *owner;   /* Lease owner to write (NULL for this node), or the target of STORE_PROXY. */
-    uint8_t reason;        /* For STORE_DELETE: the enum change_kind for the changelogs of other nodes. */
-    bool has_passed;       /* New instance->has_passed, replicated so that nodes agree on it. */
+    struct node_info *remote_owner; /* Lease owner to write (NULL for this node), or the target of STORE_PROXY. */
+    uint8_t reason;                 /* For STORE_DELETE: the enum change_kind for the changelogs of other nodes. */
+    bool has_passed;                /* New instance->has_passed, replicated so that nodes agree on it. */
     bool prefers_takeover; /* For STORE_PROXY: fail with ERR_MOVED if this node could take ownership instead. */
     bool has_lost_address; /* See instance_has_lost_address. */
     /* For STORE_DELETE and STORE_SYNC: no put of the instance that is already in flight may commit after this. */
@@ -186,12 +186,12 @@ struct store_record {
     uint64_t downtime_ms; /* Time since a server last used the store, or UINT64_MAX if unknown. */
 
     /* The remaining members are used only in a cluster. */
-    uint64_t revision;     /* Revision of the write that produced this record. */
-    struct owner *owner;   /* The node that owns the lease, or NULL for this node. */
-    uint8_t reason;        /* For a deletion: its cause, as an enum change_kind. */
-    bool has_passed;       /* The value of instance->has_passed on the writing node. */
-    bool has_failed_since; /* The overlay overrides `state` with STATE_CRITICAL. */
-    bool is_from_feed;     /* A peer has passed it on, so it is recent even if this node is paused. */
+    uint64_t revision;              /* Revision of the write that produced this record. */
+    struct node_info *remote_owner; /* The node that owns the lease, or NULL for this node. */
+    uint8_t reason;                 /* For a deletion: its cause, as an enum change_kind. */
+    bool has_passed;                /* The value of instance->has_passed on the writing node. */
+    bool has_failed_since;          /* The overlay overrides `state` with STATE_CRITICAL. */
+    bool is_from_feed;              /* A peer has passed it on, so it is recent even if this node is paused. */
     const struct actor *actor;
     const char *health_reason; /* Check failure reported by the owning node, or NULL. */
 };
@@ -231,8 +231,8 @@ struct store_update {
     uint32_t lease_ms; /* Duration of the renewed lease, or 0 if permanent. */
     const char *text;  /* Error message if `code` is not 0. Like `record`, valid until the next poll. */
     const struct store_record *record;
-    struct owner *owner; /* For a committed STORE_PUT: the other node to which the instance is bound, or NULL. */
-    bool is_read_only;   /* For UPDATE_FAILED: the store accepts no writes until an operator intervenes. */
+    struct node_info *remote_owner; /* For a committed STORE_PUT: the node to which the instance is bound, or NULL. */
+    bool is_read_only;              /* For UPDATE_FAILED: the store accepts no writes until an operator intervenes. */
 };
 
 #define STORE_READ_ONLY_MESSAGE "the store is read-only, so nothing has changed; `rollcall status store` shows why"

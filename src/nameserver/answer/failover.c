@@ -43,7 +43,7 @@ static bool mark_failover(struct response *resp, const struct failover_list *tar
 static bool mark_name_failover(struct response *resp, const struct answer_node *node)
 {
     const struct member_list *list = name_list(node_members(node));
-    if (list->owner != NULL)
+    if (list->namesake != NULL)
         return false;
     struct failover_list targets = {.ttl_s = response_ttl_s(resp, list), .apex_len = node->len - node->n_loose};
     targets.has_failed_here = list->n_failed + list->tally.n[GRADE_LAST_RESORT] > 0;

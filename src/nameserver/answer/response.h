@@ -120,7 +120,7 @@ static inline const struct member *selection_instance(const struct selection *se
 {
     if (sel->member != NULL)
         return sel->member;
-    return list->owner;
+    return list->namesake;
 }
 
 /* The nodes that stand for all instance names and all PTR names, which are not in the name table. */

@@ -51,7 +51,7 @@ struct target {
     struct map_node node; /* In host_instances->targets, keyed by the name and the token. */
     struct author *author;
     size_t charged_bytes;
-    struct host_instances *owner;
+    struct host_instances *parent;
     struct input zones;            /* The input that every target has. */
     struct input *inputs;          /* The others; owned. */
     struct list current, outdated; /* Its instances, by whether the registry has received `addresses`. */
@@ -141,7 +141,7 @@ static void on_update(struct host_subscriber *sub)
 {
     struct input *input = CONTAINER_OF(sub, struct input, subscriber);
     if (list_is_empty(&input->link))
-        list_push(&input->target->owner->changed, &input->link);
+        list_push(&input->target->parent->changed, &input->link);
 }
 
 /* ── authors ── */
@@ -233,7 +233,7 @@ static int on_service(void *arg, const char *service)
     struct input *input = add_input(target);
     if (input == NULL)
         return ERR_NOMEM;
-    list_push(list_of_service(target->owner, service), &input->link);
+    list_push(list_of_service(target->parent, service), &input->link);
     return 0;
 }
 
@@ -255,7 +255,7 @@ static int on_external(void *arg, const char *name, const struct host_addresses 
     const struct host_instance *entry = any_instance(target);
     input->subscriber = (struct host_subscriber){
         .on_update = on_update, .token = spec_token(entry->spec), .service = entry->instance->service->name};
-    int rc = host_cache_subscribe(target->owner->hosts, name, resolution->now_ms, &input->subscriber);
+    int rc = host_cache_subscribe(target->parent->hosts, name, resolution->now_ms, &input->subscriber);
     if (rc != 0)
         return rc;
     *out = host_cache_addresses(&input->subscriber);
@@ -265,7 +265,7 @@ static int on_external(void *arg, const char *name, const struct host_addresses 
 static const struct dns_name *local_name_of(void *arg, const char *name)
 {
     const struct resolution *resolution = arg;
-    return host_cache_local_name(resolution->target->owner->hosts, name);
+    return host_cache_local_name(resolution->target->parent->hosts, name);
 }
 
 /* Puts the target at the end of the pending queue if it has outdated instances, and otherwise takes it off. */
@@ -273,7 +273,7 @@ static void requeue(struct target *target)
 {
     list_remove(&target->pending);
     if (!list_is_empty(&target->outdated))
-        list_push(&target->owner->pending, &target->pending);
+        list_push(&target->parent->pending, &target->pending);
 }
 
 /* Resolves the target's name and replaces its inputs. Adds the work to *cost. On ERR_NOMEM it is queued again. */
@@ -376,7 +376,7 @@ static struct target *get_target(struct host_instances *r, const struct instance
         return NULL;
     memcpy(target->name, name, len + 1);
     target->author = author;
-    target->owner = r;
+    target->parent = r;
     target->zones.target = target;
     list_init(&target->current);
     list_init(&target->outdated);

@@ -189,7 +189,7 @@ static void copy_service_label(const char *text, char out[DNS_NAME_MAX])
         strcpy(out, last);
 }
 
-bool pub_owner_of(const struct snapshot_domain *d, const struct dns_name *name, char out[DNS_NAME_MAX])
+bool pub_service_label_of(const struct snapshot_domain *d, const struct dns_name *name, char out[DNS_NAME_MAX])
 {
     char text[DNS_NAME_MAX];
     if (!relative_text(text, name, d->apex.len))
@@ -261,8 +261,9 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
     char text[DNS_NAME_MAX];
     if (d->is_reverse || !relative_text(text, name, d->apex.len))
         return 0;
-    copy_service_label(text, out->owner);
-    out->has_static_owner = is_static_name(p, d, "", out->owner) || is_static_name(p, d, "*.", out->owner);
+    copy_service_label(text, out->service_label);
+    out->is_service_static =
+        is_static_name(p, d, "", out->service_label) || is_static_name(p, d, "*.", out->service_label);
     bool is_srv_name = text[0] == '_';
     out->is_all = ascii_has_prefix(text, LABEL_ALL ".");
     lookup_service(p, split_text(text), out);

@@ -180,14 +180,14 @@ static void set_policy(struct member_list *list, const struct service *s)
 }
 
 /* Returns the member of the instance whose ID equals the label of a tag, or NULL. */
-static const struct member *owner_of(const struct pub_name *n, const struct service *s)
+static const struct member *namesake_of(const struct pub_name *n, const struct service *s)
 {
     if (n->shared.kind != NAME_LABEL)
         return NULL;
-    const struct instance *owner = registry_instance(s, n->shared.label);
-    if (owner == NULL)
+    const struct instance *namesake = registry_instance(s, n->shared.label);
+    if (namesake == NULL)
         return NULL;
-    return owner->publish;
+    return namesake->publish;
 }
 
 /* Copies the service's policy into the name's draft, and sets the instance whose ID takes over a tag, and whether an
@@ -196,8 +196,8 @@ static unsigned complete_draft(struct pub_name *n, const struct service *s)
 {
     struct member_list *list = n->draft;
     set_policy(list, s);
-    list->owner = owner_of(n, s);
-    bool is_denied = list->owner == NULL && member_list_is_empty(list) && s->policy.on_empty == ON_EMPTY_NXDOMAIN;
+    list->namesake = namesake_of(n, s);
+    bool is_denied = list->namesake == NULL && member_list_is_empty(list) && s->policy.on_empty == ON_EMPTY_NXDOMAIN;
     /* NXDOMAIN would also deny the instance names and the peers name below a service or tag (RFC 8020). */
     bool has_children = !name_is_port(&n->shared) && list->n > 0;
     list->is_nxdomain = is_denied && !has_children;
@@ -207,8 +207,8 @@ static unsigned complete_draft(struct pub_name *n, const struct service *s)
         layout |= LAYOUT_EXISTS;
     if (list->n > 0)
         layout |= LAYOUT_MEMBERS;
-    if (list->owner != NULL)
-        layout |= LAYOUT_OWNER;
+    if (list->namesake != NULL)
+        layout |= LAYOUT_SHADOWED;
     if (is_denied)
         layout |= LAYOUT_DENIED;
     if (s->policy.failover[0] != 0)

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-bool pub_node_name(const struct owner *node, const struct dns_name *apex, struct dns_name *out)
+bool pub_node_name(const struct node_info *node, const struct dns_name *apex, struct dns_name *out)
 {
     char text[NODE_NAME_MAX + sizeof(".node")];
     bool is_node_domain = apex->len > 5 && memcmp(apex->wire, "\4node", 5) == 0;
@@ -39,7 +39,7 @@ static int address_template(struct publisher *p, const struct address *a, uint32
 }
 
 /* Reads the address to publish for a node. Returns false if it is not listed, or has a host name instead. */
-static bool address_of(const struct owner *node, struct address *out)
+static bool address_of(const struct node_info *node, struct address *out)
 {
     if (!node->is_listed)
         return false;
@@ -70,7 +70,7 @@ static int publish_address(struct publisher *p, struct snapshot *snap, const str
 /* Adds, updates or removes the name of a cluster node in one domain. A name from a zone file takes precedence. Reverse
  * zones and invalid names are skipped. Returns 0 or ERR_NOMEM. */
 static int build_name(struct publisher *p, struct snapshot *snap, const struct snapshot_domain *d,
-                      const struct owner *node)
+                      const struct node_info *node)
 {
     if (d->is_reverse)
         return 0;
@@ -104,7 +104,7 @@ int pub_nodes_build(struct publisher *p, struct snapshot *snap)
 {
     if (p->nodes == NULL)
         return 0;
-    for (const struct owner *node = p->nodes->self; node != NULL; node = node->next) {
+    for (const struct node_info *node = p->nodes->self; node != NULL; node = node->next) {
         for (size_t d = 0; d < snap->n_domains; d++) {
             int rc = build_name(p, snap, &snap->domains[d], node);
             if (rc != 0)

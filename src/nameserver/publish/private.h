@@ -22,7 +22,7 @@ enum pub_layout {
     LAYOUT_KNOWN = 1, /* Cleared to have the nodes installed again. */
     LAYOUT_EXISTS = 2,
     LAYOUT_MEMBERS = 4,   /* The list is not empty. */
-    LAYOUT_OWNER = 8,     /* An instance ID takes precedence over the tag, which loses its SRV alias. */
+    LAYOUT_SHADOWED = 8,  /* An instance ID takes precedence over the tag, which loses its SRV alias. */
     LAYOUT_DENIED = 16,   /* No member is served, and on_empty is nxdomain. */
     LAYOUT_FAILOVER = 32, /* The service fails over to other clusters. */
     LAYOUT_ADD_ONLY = 64, /* Only add nodes, because the previous snapshot is still in use. */
@@ -192,7 +192,7 @@ struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_do
 struct pub_name *pub_port_of_tag(const struct publisher *p, const struct pub_name *head, const char *tag);
 /* Copies the normalised name of the service that owns a lower-case name in domain `d`, or would if it were registered.
  * Returns false if no service can own the name. */
-bool pub_owner_of(const struct snapshot_domain *d, const struct dns_name *name, char out[DNS_NAME_MAX]);
+bool pub_service_label_of(const struct snapshot_domain *d, const struct dns_name *name, char out[DNS_NAME_MAX]);
 /* Returns true if the lower-case name is in the subdomain that stands for this cluster. */
 bool pub_is_in_own_subdomain(const struct publisher *p, const struct dns_name *name);
 
@@ -276,6 +276,6 @@ static inline uint32_t publish_ttl_floor_s(const struct publish_options *o)
 /* publish.c: publishes the dirty names. Returns 0 or ERR_NOMEM. */
 int pub_flush_names(struct publisher *p) MUST_CHECK;
 /* Builds NAME.node.DOMAIN, or NAME.DOMAIN in a domain such as node.consul. Returns false if the name is invalid. */
-bool pub_node_name(const struct owner *node, const struct dns_name *apex, struct dns_name *out);
+bool pub_node_name(const struct node_info *node, const struct dns_name *apex, struct dns_name *out);
 
 #endif

@@ -140,17 +140,17 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
 struct publish_lookup {
     const struct instance *at_address[REVERSE_MAX]; /* Instances of a PTR name, which has no `service`. */
     size_t n_at_address;
-    const struct service *service; /* NULL if the name belongs to no service; it may still be a static name. */
-    const char *label;             /* The tag, instance id or port name that selects instances, or "". */
-    bool is_id;                    /* The name is that of one instance, which is returned whatever its state. */
-    bool is_peers;                 /* The name returns all its instances, whatever their state. */
-    bool is_all;                   /* The name starts with "all.", so it includes standby instances. */
-    bool is_balanced;              /* Load balancing may omit addresses from its responses, in some region. */
-    bool is_local, is_static;      /* The name is in a local domain; static zone data defines it. */
-    bool has_static_owner;         /* Static zone data defines OWNER.DOMAIN or *.OWNER.DOMAIN. */
-    bool may_be_covered;           /* Its domain has wildcards, delegations or DNAME records. */
-    char owner[DNS_NAME_MAX];      /* The normalised service that would own the name, registered or not, or "". */
-    const struct instance *only;   /* This and `at` are the private iterator state of publish_lookup_next. */
+    const struct service *service;    /* NULL if the name belongs to no service; it may still be a static name. */
+    const char *label;                /* The tag, instance id or port name that selects instances, or "". */
+    bool is_id;                       /* The name is that of one instance, which is returned whatever its state. */
+    bool is_peers;                    /* The name returns all its instances, whatever their state. */
+    bool is_all;                      /* The name starts with "all.", so it includes standby instances. */
+    bool is_balanced;                 /* Load balancing may omit addresses from its responses, in some region. */
+    bool is_local, is_static;         /* The name is in a local domain; static zone data defines it. */
+    bool is_service_static;           /* Static zone data defines SERVICE.DOMAIN or *.SERVICE.DOMAIN. */
+    bool may_be_covered;              /* Its domain has wildcards, delegations or DNAME records. */
+    char service_label[DNS_NAME_MAX]; /* The name's normalised service, registered or not, or "". */
+    const struct instance *only;      /* This and `at` are the private iterator state of publish_lookup_next. */
     struct member_cursor at;
 };
 /* Describes what a lower-case name refers to, after applying any deferred updates to the member lists. The result is

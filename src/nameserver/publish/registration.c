@@ -23,7 +23,7 @@ static bool is_own_address(const struct publisher *p, const struct instance_spec
  * that the node has now, or had at an earlier registration `old` of the same endpoint, which may be NULL. The node
  * knows nothing about any other address, such as that of a container or a NAT router. Of another node, only the
  * address in its node key is known. `node` is NULL if it has never been seen. */
-static bool has_node_address(const struct publisher *p, const struct owner *node, const struct instance_spec *d,
+static bool has_node_address(const struct publisher *p, const struct node_info *node, const struct instance_spec *d,
                              const struct instance *old)
 {
     char address[ADDRESS_TEXT_MAX];

@@ -227,8 +227,8 @@ static bool search_members(struct search *s, const struct answer_node *node)
     const struct service *service = CONTAINER_OF(name->service, struct pub_name, shared)->service;
     if (node_has_role(node, NODE_SRV_ONLY))
         return fail(s, NO_RECORDS);
-    if (list->owner != NULL)
-        return search_instance(s, list->owner->instance);
+    if (list->namesake != NULL)
+        return search_instance(s, list->namesake->instance);
 
     struct instance_filter filter = {
         .name = pub_served_name(list, service),
@@ -299,7 +299,7 @@ static bool search_static(struct search *s, const struct dns_name *name, const s
 static bool search_local(struct search *s, const struct snapshot_domain *d, const struct dns_name *name)
 {
     char service[DNS_NAME_MAX];
-    if (pub_owner_of(d, name, service))
+    if (pub_service_label_of(d, name, service))
         s->rc = s->callbacks->on_service(s->callbacks->arg, service);
 
     const struct name_match m = match_published(s->p->db, d, name);

@@ -143,7 +143,7 @@ static void plan_nodes(const struct pub_name *n, const struct snapshot_domain *d
     bool has_aliases = needs_aliases(n, d, layout);
     /* An instance whose ID equals the tag takes over TAG.NAME. _NAME._TAG would then list that instance instead of the
      * tag's members, so the alias is left out. */
-    bool is_id_of_instance = (layout & LAYOUT_OWNER) != 0;
+    bool is_id_of_instance = (layout & LAYOUT_SHADOWED) != 0;
     if (n->shared.kind == NAME_SERVICE)
         plan_service(n->shared.label, &d->apex, has_aliases, plans);
     else if (n->shared.kind == NAME_LABEL)

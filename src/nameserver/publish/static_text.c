@@ -76,7 +76,7 @@ int publish_static_text(const struct publisher *p, const struct dns_name *apex, 
     struct dns_name name = *apex;
     if (dns_name_prepend(&name, "ns", 2) == 0)
         write_added(p, &name, out);
-    for (const struct owner *node = p->nodes != NULL ? p->nodes->self : NULL; node != NULL; node = node->next)
+    for (const struct node_info *node = p->nodes != NULL ? p->nodes->self : NULL; node != NULL; node = node->next)
         if (pub_node_name(node, apex, &name))
             write_added(p, &name, out);
     write_virtual_names(p, d, out);

@@ -335,10 +335,10 @@ static int authorize(const struct access_client *client, const struct querylog_f
                    "host, join the group " OPERATOR_GROUP " and use the Unix socket, or present an admin token");
 }
 
-/* Returns the hash of the owner that a new reader is charged to: its token. Readers that only an operator can
+/* Returns the hash of the tenant that a new reader is charged to: its token. Readers that only an operator can
  * create are kept apart from those of the other local users. */
-static uint64_t owner_of(const struct querylog *q, const struct access_client *client,
-                         const struct querylog_filter *filter)
+static uint64_t tenant_of(const struct querylog *q, const struct access_client *client,
+                          const struct querylog_filter *filter)
 {
     const char *name = access_name(client);
     bool needs_operator = filter->service[0] == '\0' && !access_is_authenticated(client);
@@ -365,7 +365,7 @@ int querylog_poll(struct querylog *q, const struct querylog_request *rq, struct 
     } else {
         if (q->n_readers == QUERYLOG_READERS_MAX)
             evict_reader(q);
-        r = reader_new(q, rq, owner_of(q, rq->client, &filter));
+        r = reader_new(q, rq, tenant_of(q, rq->client, &filter));
         if (r == NULL)
             return err_set_code(e, ERR_NOMEM);
         r->filter = filter;

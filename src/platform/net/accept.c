@@ -14,7 +14,7 @@
 struct listener {
     ev_io io;
     struct list link;
-    struct listeners *owner;
+    struct listeners *parent;
     int kind;
 };
 
@@ -63,7 +63,7 @@ static void refuse(struct listeners *l, const struct listener *at)
 static void on_client(struct ev_loop *loop, ev_io *io, int events)
 {
     const struct listener *at = CONTAINER_OF(io, struct listener, io);
-    struct listeners *l = at->owner;
+    struct listeners *l = at->parent;
     for (int n = 0; n < ACCEPT_BATCH; n++) {
         struct sockaddr_storage from = {.ss_family = AF_UNIX};
         socklen_t len = sizeof(from);
@@ -85,7 +85,7 @@ int listeners_add(struct listeners *l, int fd, int kind)
     struct listener *listener = malloc(sizeof(*listener));
     if (listener == NULL)
         return ERR_NOMEM;
-    listener->owner = l;
+    listener->parent = l;
     listener->kind = kind;
     ev_io_init(&listener->io, on_client, fd, EV_READ);
     ev_io_start(l->loop, &listener->io);

@@ -1,4 +1,4 @@
-/* An owner exists while it has connections. Its identity is a keyed 64-bit hash, which clients cannot make collide. */
+/* A tenant exists while it has connections. Its identity is a keyed 64-bit hash, which clients cannot make collide. */
 #include "platform/net/admission.h"
 
 #include <stdlib.h>
@@ -11,7 +11,7 @@
 #define TOKEN_QUEUES   (SLICE_QUEUES - ADDRESS_QUEUES)
 #define TOKEN_SPREAD   4 /* queues per token, so that one busy host does not delay all hosts with the same token */
 
-struct admission_owner {
+struct admission_tenant {
     struct map_node node;
     struct list link;    /* in admission.by_size */
     struct list entries; /* least recently used first */
@@ -27,65 +27,65 @@ static uint64_t token_id(const struct admission *a, const char *token)
     return hash_text(token, a->key + 1);
 }
 
-/* Returns the record of the connections that owner `id`, a hashed address or token, has in `rank`, or NULL. */
-static struct admission_owner *find(const struct admission *a, enum admission_rank rank, uint64_t id)
+/* Returns the record of the connections that tenant `id`, a hashed address or token, has in `rank`, or NULL. */
+static struct admission_tenant *find(const struct admission *a, enum admission_rank rank, uint64_t id)
 {
-    return map_entry(map_first(&a->owners, id + rank), offsetof(struct admission_owner, node));
+    return map_entry(map_first(&a->tenants, id + rank), offsetof(struct admission_tenant, node));
 }
 
-/* Returns the owner with the most connections in `rank`, to within a factor of two, or NULL if there is none. */
-static struct admission_owner *largest(const struct admission *a, enum admission_rank rank)
+/* Returns the tenant with the most connections in `rank`, to within a factor of two, or NULL if there is none. */
+static struct admission_tenant *largest(const struct admission *a, enum admission_rank rank)
 {
     for (int i = ADMISSION_SIZES - 1; i >= 0; i--)
         if (!list_is_empty(&a->by_size[rank][i]))
-            return CONTAINER_OF(a->by_size[rank][i].next, struct admission_owner, link);
+            return CONTAINER_OF(a->by_size[rank][i].next, struct admission_tenant, link);
     return NULL;
 }
 
-/* Sets an owner's number of connections, and updates its rank's total and its size class. Frees the owner if `n` is
+/* Sets a tenant's number of connections, and updates its rank's total and its size class. Frees the tenant if `n` is
  * 0. */
-static void set_count(struct admission *a, struct admission_owner *o, uint32_t n)
+static void set_count(struct admission *a, struct admission_tenant *tenant, uint32_t n)
 {
-    a->n[o->rank] = a->n[o->rank] - o->n + n;
-    o->n = n;
-    list_remove(&o->link);
+    a->n[tenant->rank] = a->n[tenant->rank] - tenant->n + n;
+    tenant->n = n;
+    list_remove(&tenant->link);
     if (n > 0) {
-        list_push(&a->by_size[o->rank][ADMISSION_SIZES - 1 - __builtin_clz(n)], &o->link);
+        list_push(&a->by_size[tenant->rank][ADMISSION_SIZES - 1 - __builtin_clz(n)], &tenant->link);
     } else {
-        map_remove(&a->owners, &o->node);
-        free(o);
+        map_remove(&a->tenants, &tenant->node);
+        free(tenant);
     }
 }
 
 void admission_charge(struct admission *a, struct admission_entry *entry, size_t bytes)
 {
-    struct admission_owner *o = entry->owner;
-    if (o == NULL || bytes == entry->bytes)
+    struct admission_tenant *tenant = entry->tenant;
+    if (tenant == NULL || bytes == entry->bytes)
         return;
     if (entry->bytes == 0) {
         list_init(&entry->charged);
-        list_push(&o->charged, &entry->charged);
+        list_push(&tenant->charged, &entry->charged);
         a->n_charged++;
     } else if (bytes == 0) {
         list_remove(&entry->charged);
         a->n_charged--;
     }
     a->bytes = a->bytes - entry->bytes + bytes;
-    o->bytes = o->bytes - entry->bytes + bytes;
+    tenant->bytes = tenant->bytes - entry->bytes + bytes;
     entry->bytes = bytes;
-    list_remove(&o->bytes_link);
-    if (o->bytes > 0)
-        list_push(&a->with_bytes, &o->bytes_link);
+    list_remove(&tenant->bytes_link);
+    if (tenant->bytes > 0)
+        list_push(&a->with_bytes, &tenant->bytes_link);
 }
 
 struct admission_entry *admission_take_excess(struct admission *a)
 {
     if (a->bytes <= ADMISSION_BYTES_MAX || a->n_charged == 1)
         return NULL;
-    struct admission_owner *heaviest = CONTAINER_OF(a->with_bytes.next, struct admission_owner, bytes_link);
-    LIST_FOR_EACH (struct admission_owner, o, &a->with_bytes, bytes_link)
-        if (o->bytes > heaviest->bytes)
-            heaviest = o;
+    struct admission_tenant *heaviest = CONTAINER_OF(a->with_bytes.next, struct admission_tenant, bytes_link);
+    LIST_FOR_EACH (struct admission_tenant, tenant, &a->with_bytes, bytes_link)
+        if (tenant->bytes > heaviest->bytes)
+            heaviest = tenant;
     struct admission_entry *victim = CONTAINER_OF(heaviest->charged.next, struct admission_entry, charged);
     admission_remove(a, victim);
     return victim;
@@ -93,43 +93,43 @@ struct admission_entry *admission_take_excess(struct admission *a)
 
 void admission_remove(struct admission *a, struct admission_entry *entry)
 {
-    if (entry->owner == NULL)
+    if (entry->tenant == NULL)
         return;
     admission_charge(a, entry, 0);
     list_remove(&entry->link);
-    set_count(a, entry->owner, entry->owner->n - 1);
-    entry->owner = NULL;
+    set_count(a, entry->tenant, entry->tenant->n - 1);
+    entry->tenant = NULL;
 }
 
-/* Removes and closes the owner's least recently used connection. Frees the owner if that was its last. */
-static void evict_from(struct admission *a, struct admission_owner *o)
+/* Removes and closes the tenant's least recently used connection. Frees the tenant if that was its last. */
+static void evict_from(struct admission *a, struct admission_tenant *tenant)
 {
-    struct admission_entry *victim = CONTAINER_OF(o->entries.next, struct admission_entry, link);
+    struct admission_entry *victim = CONTAINER_OF(tenant->entries.next, struct admission_entry, link);
     admission_remove(a, victim);
     a->evict(victim);
 }
 
-/* Moves a connection from its current owner, if any, to owner `id` in `rank`, which is created if necessary. Returns 0,
- * or ERR_NOMEM with nothing changed. */
+/* Moves a connection from its current tenant, if any, to tenant `id` in `rank`, which is created if necessary. Returns
+ * 0, or ERR_NOMEM with nothing changed. */
 static int assign(struct admission *a, struct admission_entry *entry, enum admission_rank rank, uint64_t id)
 {
-    struct admission_owner *o = find(a, rank, id);
-    if (o == NULL) {
-        o = calloc(1, sizeof(*o));
-        if (o == NULL)
+    struct admission_tenant *tenant = find(a, rank, id);
+    if (tenant == NULL) {
+        tenant = calloc(1, sizeof(*tenant));
+        if (tenant == NULL)
             return ERR_NOMEM;
-        o->rank = rank;
-        list_init(&o->link);
-        list_init(&o->entries);
-        list_init(&o->bytes_link);
-        list_init(&o->charged);
-        map_insert(&a->owners, &o->node, id + rank);
+        tenant->rank = rank;
+        list_init(&tenant->link);
+        list_init(&tenant->entries);
+        list_init(&tenant->bytes_link);
+        list_init(&tenant->charged);
+        map_insert(&a->tenants, &tenant->node, id + rank);
     }
     size_t bytes = entry->bytes;
     admission_remove(a, entry);
-    entry->owner = o;
-    list_push(&o->entries, &entry->link);
-    set_count(a, o, o->n + 1);
+    entry->tenant = tenant;
+    list_push(&tenant->entries, &entry->link);
+    set_count(a, tenant, tenant->n + 1);
     admission_charge(a, entry, bytes);
     return 0;
 }
@@ -137,7 +137,7 @@ static int assign(struct admission *a, struct admission_entry *entry, enum admis
 int admission_add(struct admission *a, struct admission_entry *entry, const char *address)
 {
     entry->source = hash_text(address, a->key);
-    struct admission_owner *own = find(a, RANK_NEW, entry->source);
+    struct admission_tenant *own = find(a, RANK_NEW, entry->source);
     bool is_full = a->n[RANK_NEW] + a->n[RANK_READER] + a->n[RANK_TRUSTED] >= a->limit;
     if (own != NULL && own->n >= a->source_limit)
         evict_from(a, own);
@@ -146,8 +146,8 @@ int admission_add(struct admission *a, struct admission_entry *entry, const char
     return assign(a, entry, RANK_NEW, entry->source);
 }
 
-/* Returns true if a new connection can be promoted to `rank`, where its owner has `n_own` connections. At the limit,
- * this evicts a connection of a lower rank, or of an owner in the same rank that has at least two more. */
+/* Returns true if a new connection can be promoted to `rank`, where its tenant has `n_own` connections. At the limit,
+ * this evicts a connection of a lower rank, or of a tenant in the same rank that has at least two more. */
 static bool make_room(struct admission *a, enum admission_rank rank, uint32_t n_own)
 {
     if (a->n[RANK_READER] + a->n[RANK_TRUSTED] < a->limit)
@@ -155,33 +155,33 @@ static bool make_room(struct admission *a, enum admission_rank rank, uint32_t n_
     enum admission_rank victim_rank = rank;
     if (a->n[RANK_READER] > 0)
         victim_rank = RANK_READER;
-    struct admission_owner *o = largest(a, victim_rank);
-    if (o == NULL)
+    struct admission_tenant *tenant = largest(a, victim_rank);
+    if (tenant == NULL)
         return false;
-    bool is_larger = o->n > n_own + 1;
-    if (o->rank == rank && !is_larger)
+    bool is_larger = tenant->n > n_own + 1;
+    if (tenant->rank == rank && !is_larger)
         return false;
-    evict_from(a, o);
+    evict_from(a, tenant);
     return true;
 }
 
 void admission_use(struct admission *a, struct admission_entry *entry, enum admission_rank rank, const char *token)
 {
-    if (entry->owner == NULL)
+    if (entry->tenant == NULL)
         return;
-    list_move(&entry->owner->entries, &entry->link);
-    if (rank <= entry->owner->rank)
+    list_move(&entry->tenant->entries, &entry->link);
+    if (rank <= entry->tenant->rank)
         return;
     uint64_t id = entry->source;
     if (token != NULL)
         id = token_id(a, token);
-    const struct admission_owner *own = find(a, rank, id);
+    const struct admission_tenant *own = find(a, rank, id);
     uint32_t n_own = 0;
     if (own != NULL)
         n_own = own->n;
     if (token == NULL && n_own >= a->source_limit)
         return;
-    bool needs_place = entry->owner->rank == RANK_NEW;
+    bool needs_place = entry->tenant->rank == RANK_NEW;
     if (needs_place) {
         if (!make_room(a, rank, n_own))
             return;
@@ -191,7 +191,7 @@ void admission_use(struct admission *a, struct admission_entry *entry, enum admi
 
 void admission_demote(struct admission *a, struct admission_entry *entry)
 {
-    if (entry->owner != NULL && entry->owner->rank != RANK_NEW)
+    if (entry->tenant != NULL && entry->tenant->rank != RANK_NEW)
         (void)assign(a, entry, RANK_NEW, entry->source);
 }
 
@@ -219,5 +219,5 @@ void admission_init(struct admission *a, void (*evict)(struct admission_entry *e
 
 void admission_fini(struct admission *a)
 {
-    map_fini(&a->owners);
+    map_fini(&a->tenants);
 }

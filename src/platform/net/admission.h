@@ -1,11 +1,11 @@
 /* Decides which connection a server closes at its connection limit. A server cannot identify a client before it
  * has read a request, so it always accepts, and evicts the connection with the weakest claim.
  *
- * A connection has a rank and an owner, which is a token, an IP address or the user of a Unix socket. The victim is the
- * least recently used connection of the owner that has the most in that rank (to within a factor of two). Connections
+ * A connection has a rank and a tenant, which is a token, an IP address or the user of a Unix socket. The victim is the
+ * least recently used connection of the tenant that has the most in that rank (to within a factor of two). Connections
  * of RANK_NEW replace only each other. All operations take constant time, except admission_take_excess.
  *
- * The buffers of all connections share ADMISSION_BYTES_MAX in the same way: the owner with the most bytes loses a
+ * The buffers of all connections share ADMISSION_BYTES_MAX in the same way: the tenant with the most bytes loses a
  * connection. Control thread only. */
 #ifndef PLATFORM_NET_ADMISSION_H
 #define PLATFORM_NET_ADMISSION_H
@@ -20,7 +20,7 @@
 #define ADMISSION_BYTES_MAX      (128 * 1024 * 1024)
 
 enum admission_rank {
-    RANK_NEW,     /* has made no permitted request, or exceeds its owner's share */
+    RANK_NEW,     /* has made no permitted request, or exceeds its tenant's share */
     RANK_READER,  /* has made a permitted request without a credential */
     RANK_TRUSTED, /* has presented a valid credential, or has made a permitted write without one */
     N_RANKS
@@ -28,10 +28,10 @@ enum admission_rank {
 
 struct admission_entry { /* embedded in a connection, and initially zero */
     struct list link;
-    struct admission_owner *owner; /* NULL once removed or evicted */
-    uint64_t source;               /* keyed hash of the client's address or user ID */
-    size_t bytes;                  /* set by admission_charge */
-    struct list charged;           /* in its owner's list while `bytes` is not 0 */
+    struct admission_tenant *tenant; /* NULL once removed or evicted */
+    uint64_t source;                 /* keyed hash of the client's address or user ID */
+    size_t bytes;                    /* set by admission_charge */
+    struct list charged;             /* in its tenant's list while `bytes` is not 0 */
 };
 
 struct admission {
@@ -39,9 +39,9 @@ struct admission {
     void (*evict)(struct admission_entry *entry); /* closes a connection, which has already been removed */
     uint64_t key;
     uint32_t n[N_RANKS];
-    struct map owners;
-    struct list by_size[N_RANKS][ADMISSION_SIZES]; /* owners, by the binary logarithm of their connection count */
-    struct list with_bytes;                        /* the owners that are charged with any bytes */
+    struct map tenants;
+    struct list by_size[N_RANKS][ADMISSION_SIZES]; /* tenants, by the binary logarithm of their connection count */
+    struct list with_bytes;                        /* the tenants that are charged with any bytes */
     size_t bytes;
     uint32_t n_charged; /* connections whose `bytes` is not 0 */
 };
@@ -62,7 +62,7 @@ void admission_remove(struct admission *a, struct admission_entry *entry);
 /* Sets the number of buffered bytes that count against ADMISSION_BYTES_MAX. Does nothing for a removed connection. */
 void admission_charge(struct admission *a, struct admission_entry *entry, size_t bytes);
 /* While the connections hold more than ADMISSION_BYTES_MAX, removes and returns one for the caller to close. It belongs
- * to the owner with the most bytes, and has been charged the longest. Otherwise returns NULL, as it does if a single
+ * to the tenant with the most bytes, and has been charged the longest. Otherwise returns NULL, as it does if a single
  * connection holds all the bytes. */
 struct admission_entry *admission_take_excess(struct admission *a);
 

@@ -49,7 +49,7 @@ struct curl_loop {
 
 struct named_transfer { /* a transfer to a host name */
     struct list link;
-    struct curl_loop *owner;
+    struct curl_loop *parent;
     CURL *easy;
     CURLSH *cache;        /* the one that `easy` uses */
     uint64_t deadline_ms; /* or UINT64_MAX */
@@ -64,7 +64,7 @@ struct named_transfer { /* a transfer to a host name */
 
 struct socket_watcher { /* watches one curl socket; attached to it with curl_multi_assign */
     ev_io io;
-    struct curl_loop *owner;
+    struct curl_loop *parent;
 };
 
 /* ── host names ── */
@@ -106,7 +106,7 @@ static void stop_lookup(struct named_transfer *t)
 {
     dial_cancel(t->lookup);
     t->lookup = NULL;
-    ev_timer_stop(t->owner->loop, &t->timeout);
+    ev_timer_stop(t->parent->loop, &t->timeout);
 }
 
 /* Accepts NULL. The handle must not be in the multi handle. */
@@ -118,7 +118,7 @@ static void named_free(struct named_transfer *t)
     curl_easy_setopt(t->easy, CURLOPT_RESOLVER_START_FUNCTION, NULL);
     curl_easy_setopt(t->easy, CURLOPT_RESOLVE, NULL);
     curl_easy_setopt(t->easy, CURLOPT_SHARE, NULL);
-    if (t->cache != t->owner->cache)
+    if (t->cache != t->parent->cache)
         curl_share_cleanup(t->cache);
     curl_slist_free_all(t->entries);
     buf_fini(&t->entry);
@@ -129,7 +129,7 @@ static void named_free(struct named_transfer *t)
 /* Reports the end of a transfer whose handle is not in the multi handle. */
 static void named_fail(struct named_transfer *t, CURLcode code)
 {
-    struct curl_loop *c = t->owner;
+    struct curl_loop *c = t->parent;
     CURL *easy = t->easy;
     named_free(t);
     c->done(c->arg, easy, code);
@@ -147,7 +147,7 @@ static struct named_transfer *named_new(struct curl_loop *c, CURL *easy, const c
     struct named_transfer *t = calloc(1, sizeof(*t) + strlen(host) + 1);
     if (t == NULL)
         return NULL;
-    t->owner = c;
+    t->parent = c;
     t->easy = easy;
     t->cache = current_cache(c);
     t->deadline_ms = UINT64_MAX;
@@ -177,7 +177,7 @@ static CURLcode resume(struct named_transfer *t)
     if (t->entry.failed || t->entries == NULL)
         return CURLE_OUT_OF_MEMORY;
     curl_easy_setopt(t->easy, CURLOPT_RESOLVE, t->entries);
-    if (curl_multi_add_handle(t->owner->multi, t->easy) != CURLM_OK)
+    if (curl_multi_add_handle(t->parent->multi, t->easy) != CURLM_OK)
         return CURLE_OUT_OF_MEMORY;
     return CURLE_OK;
 }
@@ -220,7 +220,7 @@ static bool is_localhost(const char *host)
 /* Starts the lookup for a handle that is not in the multi handle. The transfer follows it. */
 static CURLcode look_up(struct named_transfer *t)
 {
-    struct ev_loop *loop = t->owner->loop;
+    struct ev_loop *loop = t->parent->loop;
     t->has_looked_up = true;
     buf_printf(&t->entry, "%s:%u:", t->host, t->port);
     if (is_localhost(t->host)) {
@@ -279,7 +279,7 @@ static void step(struct curl_loop *c, curl_socket_t fd, int events)
 
 static void on_io(struct ev_loop *loop, ev_io *io, int revents)
 {
-    struct curl_loop *c = ((struct socket_watcher *)io)->owner;
+    struct curl_loop *c = ((struct socket_watcher *)io)->parent;
     int events = 0;
     if (revents & EV_READ)
         events |= CURL_CSELECT_IN;
@@ -324,7 +324,7 @@ static int set_socket(CURL *easy, curl_socket_t fd, int what, void *arg, void *a
             free(w);
             return 0;
         }
-        w->owner = c;
+        w->parent = c;
     }
     int events = 0;
     if (what & CURL_POLL_IN)

@@ -19,7 +19,7 @@
 
 #define FIRST_FD 3
 
-int inherited_add(struct inherited *set, int fd, enum socket_owner owner)
+int inherited_add(struct inherited *set, int fd, enum socket_origin origin)
 {
     struct inherited_socket *grown = reallocarray(set->sockets, set->n + 1, sizeof(*grown));
     if (grown == NULL) {
@@ -27,7 +27,7 @@ int inherited_add(struct inherited *set, int fd, enum socket_owner owner)
         return ERR_NOMEM;
     }
     set->sockets = grown;
-    set->sockets[set->n++] = (struct inherited_socket){.fd = fd, .owner = owner};
+    set->sockets[set->n++] = (struct inherited_socket){.fd = fd, .origin = origin};
     return 0;
 }
 
@@ -97,7 +97,7 @@ static bool is_same(const struct config_listen *a, const struct config_listen *b
     return a->port == b->port && memcmp(a->address, b->address, address_len) == 0;
 }
 
-int inherited_take(struct inherited *set, const struct config_listen *at, int socktype, enum socket_owner *owner)
+int inherited_take(struct inherited *set, const struct config_listen *at, int socktype, enum socket_origin *origin)
 {
     for (size_t i = 0; i < set->n; i++) {
         int fd = set->sockets[i].fd;
@@ -107,8 +107,8 @@ int inherited_take(struct inherited *set, const struct config_listen *at, int so
         if (!bound_address(fd, &bound) || !is_same(&bound, at))
             continue;
         set->sockets[i].fd = -1;
-        if (owner != NULL)
-            *owner = set->sockets[i].owner;
+        if (origin != NULL)
+            *origin = set->sockets[i].origin;
         return fd;
     }
     return -1;

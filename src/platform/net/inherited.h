@@ -9,7 +9,7 @@
 #include "platform/config/config.h"
 
 /* Determines which process removes the file of a Unix socket at shutdown. */
-enum socket_owner {
+enum socket_origin {
     SOCKET_IS_OURS,
     SOCKET_IS_INHERITED, /* owned by the other process of an upgrade; becomes ours when we take over */
     SOCKET_IS_SYSTEMD,   /* owned by the service manager */
@@ -17,7 +17,7 @@ enum socket_owner {
 
 struct inherited_socket {
     int fd; /* -1 after inherited_take has returned it */
-    enum socket_owner owner;
+    enum socket_origin origin;
 };
 
 struct inherited { /* A zeroed struct is an empty set. */
@@ -26,12 +26,12 @@ struct inherited { /* A zeroed struct is an empty set. */
 };
 
 /* Adds a socket. Takes ownership of `fd`, even on failure. Returns 0 or ERR_NOMEM. */
-int inherited_add(struct inherited *set, int fd, enum socket_owner owner) MUST_CHECK;
+int inherited_add(struct inherited *set, int fd, enum socket_origin origin) MUST_CHECK;
 /* Adds the sockets announced in $LISTEN_FDS, if $LISTEN_PID is this process. Returns 0 or ERR_NOMEM. Always removes
  * these variables from the environment. */
 int inherited_from_systemd(struct inherited *set) MUST_CHECK;
-/* Removes and returns a socket bound to `at`, or -1 if there is none. The caller owns it. `owner` may be NULL. */
-int inherited_take(struct inherited *set, const struct config_listen *at, int socktype, enum socket_owner *owner);
+/* Removes and returns a socket bound to `at`, or -1 if there is none. The caller owns it. `origin` may be NULL. */
+int inherited_take(struct inherited *set, const struct config_listen *at, int socktype, enum socket_origin *origin);
 /* Closes the unclaimed sockets, logs a warning for each, and frees the set. */
 void inherited_close(struct inherited *set);
 

@@ -25,10 +25,10 @@ static int add_pair(struct sockets *s, size_t i)
 static int make_pairs(struct sockets *s, size_t i, unsigned n_workers, struct inherited *inherited)
 {
     for (unsigned k = 0;; k++) {
-        enum socket_owner owner = SOCKET_IS_OURS;
-        struct listen_pair pair = {.udp = inherited_take(inherited, &s->dns[i], SOCK_DGRAM, &owner),
+        enum socket_origin origin = SOCKET_IS_OURS;
+        struct listen_pair pair = {.udp = inherited_take(inherited, &s->dns[i], SOCK_DGRAM, &origin),
                                    .tcp = inherited_take(inherited, &s->dns[i], SOCK_STREAM, NULL)};
-        s->is_dns_from_systemd |= owner == SOCKET_IS_SYSTEMD;
+        s->is_dns_from_systemd |= origin == SOCKET_IS_SYSTEMD;
         if (k >= n_workers && pair.udp < 0 && pair.tcp < 0)
             return 0;
         if (add_pair(s, i) != 0) {
@@ -69,7 +69,7 @@ int sockets_fill(struct sockets *s, struct err *e)
 static int open_one(struct socket_list *s, size_t i, const char *user, struct inherited *inherited, struct err *e)
 {
     struct config_listen *at = &s->at[i];
-    s->fds[i] = inherited_take(inherited, at, SOCK_STREAM, &s->owner[i]);
+    s->fds[i] = inherited_take(inherited, at, SOCK_STREAM, &s->origin[i]);
     if (s->fds[i] >= 0)
         return listen_adopt(at, SOCK_STREAM, s->fds[i], e);
     if (at->is_unix)
@@ -95,7 +95,7 @@ int sockets_open_list(const struct config_listen *at, size_t n, const char *user
 static void close_list(struct socket_list *s)
 {
     for (size_t i = 0; i < s->n; i++)
-        if (s->owner[i] == SOCKET_IS_OURS)
+        if (s->origin[i] == SOCKET_IS_OURS)
             listen_close(&s->at[i], s->fds[i]);
         else if (s->fds[i] >= 0)
             close(s->fds[i]);
@@ -118,13 +118,13 @@ int sockets_open(const struct config *c, unsigned n_workers, struct inherited *i
 
 /* Passes the protocol and HTTP listeners that `from` owns to `to`. Unless `to` is this process, also forgets which
  * directories it has created, so that they are not removed at shutdown. */
-static void change_owner(struct sockets *s, enum socket_owner from, enum socket_owner to)
+static void change_origin(struct sockets *s, enum socket_origin from, enum socket_origin to)
 {
     struct socket_list *const lists[] = {&s->registry, &s->http, &s->http_tls};
     for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
         for (size_t k = 0; k < lists[i]->n; k++) {
-            if (lists[i]->owner[k] == from)
-                lists[i]->owner[k] = to;
+            if (lists[i]->origin[k] == from)
+                lists[i]->origin[k] = to;
             if (to != SOCKET_IS_OURS)
                 lists[i]->has_created_dir[k] = false;
         }
@@ -133,15 +133,15 @@ static void change_owner(struct sockets *s, enum socket_owner from, enum socket_
 
 void sockets_own(struct sockets *s)
 {
-    change_owner(s, SOCKET_IS_INHERITED, SOCKET_IS_OURS);
+    change_origin(s, SOCKET_IS_INHERITED, SOCKET_IS_OURS);
 }
 
 void sockets_disown(struct sockets *s)
 {
-    change_owner(s, SOCKET_IS_OURS, SOCKET_IS_INHERITED);
+    change_origin(s, SOCKET_IS_OURS, SOCKET_IS_INHERITED);
 }
 
-int sockets_each(const struct sockets *s, int (*each)(void *arg, int fd, enum socket_owner owner), void *arg)
+int sockets_each(const struct sockets *s, int (*each)(void *arg, int fd, enum socket_origin origin), void *arg)
 {
     const struct socket_list *const lists[] = {&s->registry, &s->http, &s->http_tls};
     int rc = 0;
@@ -154,7 +154,7 @@ int sockets_each(const struct sockets *s, int (*each)(void *arg, int fd, enum so
     }
     for (size_t i = 0; i < ARRAY_LEN(lists); i++)
         for (size_t k = 0; rc == 0 && k < lists[i]->n; k++)
-            rc = each(arg, lists[i]->fds[k], lists[i]->owner[k]);
+            rc = each(arg, lists[i]->fds[k], lists[i]->origin[k]);
     return rc;
 }
 

@@ -13,7 +13,7 @@ struct socket_list {
     struct config_listen at[CONFIG_LIST_MAX]; /* bound addresses, with port 0 replaced by the assigned port */
     int fds[CONFIG_LIST_MAX];
     bool has_created_dir[CONFIG_LIST_MAX]; /* This process created the Unix socket's directory. */
-    enum socket_owner owner[CONFIG_LIST_MAX];
+    enum socket_origin origin[CONFIG_LIST_MAX];
     size_t n;
 };
 
@@ -44,7 +44,7 @@ void sockets_own(struct sockets *s);
 /* Gives up ownership of the Unix socket files and directories, because the new process continues to use them. */
 void sockets_disown(struct sockets *s);
 /* Calls `each` for every socket. Stops at the first error and returns it. */
-int sockets_each(const struct sockets *s, int (*each)(void *arg, int fd, enum socket_owner owner),
+int sockets_each(const struct sockets *s, int (*each)(void *arg, int fd, enum socket_origin origin),
                  void *arg) MUST_CHECK;
 /* Appends the addresses as a comma-separated list, such as "127.0.0.1:53,[::1]:53". */
 void sockets_text(const struct config_listen *list, size_t n, struct buf *out);

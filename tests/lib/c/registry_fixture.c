@@ -680,11 +680,11 @@ static void dump_instance(const struct instance *i, const char *file, struct buf
     buf_printf(out, "             %s/%s %s:%u %s%s%s", i->service->name, i->spec->id, spec_address(i->spec, address),
                i->spec->port, instance_state_name(i->state),
                i->drains && i->state != STATE_DRAINING ? " (draining)" : "",
-               i->owner != NULL               ? " of "
+               i->remote_owner != NULL        ? " of "
                : i->deadline_ms == UINT64_MAX ? " permanent"
                                               : "");
-    if (i->owner != NULL)
-        buf_puts(out, i->owner->name);
+    if (i->remote_owner != NULL)
+        buf_puts(out, i->remote_owner->name);
     if (i->deadline_ms != UINT64_MAX)
         buf_printf(out, " until %" PRIu64 ".%03" PRIu64, i->deadline_ms / 1000, i->deadline_ms % 1000);
     uint64_t state_end = instance_state_end_ms(i);

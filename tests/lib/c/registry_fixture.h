@@ -68,7 +68,7 @@ struct registry_fixture {
     enum { FAKE_STORE_OK, FAKE_STORE_FAILING, FAKE_STORE_QUEUEING } store;
     struct fake_store_op *ops; /* Pending store operations, oldest first; owned by the fixture. */
     size_t n_ops;
-    struct owner owners[REGISTRY_FIXTURE_OWNERS]; /* The other nodes, in cluster mode. */
+    struct node_info owners[REGISTRY_FIXTURE_OWNERS]; /* The other nodes, in cluster mode. */
     int owner_code; /* Result that other nodes return for proxied requests; ERR_UNAVAILABLE makes them unreachable. */
     struct effects effects;
     void (*change)(

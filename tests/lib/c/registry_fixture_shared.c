@@ -11,7 +11,7 @@
 
 #define OWNER_LEASE_MS 30000 /* Lease duration that another node reports for a proxied renewal. */
 
-static struct owner *find_owner(struct registry_fixture *w, const char *name)
+static struct node_info *find_owner(struct registry_fixture *w, const char *name)
 {
     static const char *const names[REGISTRY_FIXTURE_OWNERS] = {"north", "south", "east", "west"};
     for (size_t i = 0; name != NULL && i < REGISTRY_FIXTURE_OWNERS; i++) {
@@ -28,14 +28,16 @@ void script_print_shared_op(struct registry_fixture *w, const struct store_op *o
 {
     if (op->kind == STORE_PROXY)
         buf_printf(&w->out, " %s to %s",
-                   op->report.status == CHECK_NONE ? "renewal" : check_status_name(op->report.status), op->owner->name);
+                   op->report.status == CHECK_NONE ? "renewal" : check_status_name(op->report.status),
+                   op->remote_owner->name);
     if (op->kind == STORE_PROXY || op->kind == STORE_SYNC)
         return;
     if (op->kind == STORE_DELETE)
         buf_printf(&w->out, " %s", change_kind_name((enum change_kind)op->reason));
     must((op->spec != NULL) == (op->kind != STORE_DELETE));
     buf_printf(&w->out, "%s%s%s%s, base %" PRIu64, op->drains ? " (draining)" : "", op->has_passed ? ", passed" : "",
-               op->owner != NULL ? ", of " : "", op->owner != NULL ? op->owner->name : "", op->base);
+               op->remote_owner != NULL ? ", of " : "", op->remote_owner != NULL ? op->remote_owner->name : "",
+               op->base);
 }
 
 void script_complete_shared_op(struct registry_fixture *w, struct store_update *update)
@@ -95,7 +97,7 @@ static void do_replicate(struct registry_fixture *w, const struct words *a)
                                .finding = (uint8_t)finding_parse(cstr_or_empty(script_option(a, "finding", 0))),
                                .drains = script_option(a, "draining", 0) != NULL,
                                .hold_ms = hold != NULL ? script_ms(hold) : 0,
-                               .owner = find_owner(w, script_option(a, "owner", 0)),
+                               .remote_owner = find_owner(w, script_option(a, "owner", 0)),
                                .reason = (uint8_t)reason_of(script_option(a, "reason", 0)),
                                .has_passed = script_option(a, "passed", 0) != NULL,
                                .revision =

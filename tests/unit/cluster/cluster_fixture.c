@@ -67,7 +67,8 @@ struct tracked_instance *host_find(struct host *h, const char *service, const ch
     return NULL;
 }
 
-static void track(struct host *h, const char *name, uint64_t revision, struct owner *owner, struct instance_spec *spec)
+static void track(struct host *h, const char *name, uint64_t revision, struct node_info *owner,
+                  struct instance_spec *spec)
 {
     struct tracked_instance *k = NULL;
     for (size_t i = 0; i < h->n_tracked && k == NULL; i++)
@@ -135,8 +136,8 @@ uint64_t host_delete(struct host *h, const char *service, const char *id, uint64
 uint64_t host_submit(struct host *h, enum store_op_kind kind, const char *service, const char *id)
 {
     const struct tracked_instance *k = host_find(h, service, id);
-    return submit(h,
-                  &(struct store_op){.kind = kind, .service = service, .id = id, .owner = k != NULL ? k->owner : NULL});
+    return submit(
+        h, &(struct store_op){.kind = kind, .service = service, .id = id, .remote_owner = k != NULL ? k->owner : NULL});
 }
 
 /* ── Handling store updates ── */
@@ -146,12 +147,12 @@ static void on_replicated(struct host *h, const struct store_update *update)
     const struct store_record *r = update->record;
     char name[32];
     (void)snprintf(name, sizeof(name), "%s/%s", r->service, r->id);
-    track(h, name, r->spec != NULL || r->hold_ms > 0 ? r->revision : 0, r->owner, r->spec);
+    track(h, name, r->spec != NULL || r->hold_ms > 0 ? r->revision : 0, r->remote_owner, r->spec);
     h->n_replicated++;
     if (h->is_quiet)
         return;
     if (r->spec != NULL)
-        append_trace(h, "%s of %s", name, r->owner != NULL ? r->owner->name : "its own");
+        append_trace(h, "%s of %s", name, r->remote_owner != NULL ? r->remote_owner->name : "its own");
     else if (r->hold_ms > 0)
         append_trace(h, "%s held %" PRIu64 " s", name, (r->hold_ms + 500) / 1000);
     else

@@ -23,7 +23,7 @@ struct cluster_fixture {
 struct tracked_instance {
     char name[32]; /* "SERVICE/ID", for example "web/x". */
     uint64_t revision;
-    struct owner *owner;
+    struct node_info *owner;
     struct instance_spec *spec;
 };
 

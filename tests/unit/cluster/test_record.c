@@ -128,8 +128,8 @@ static void only_a_failure_on_a_down_node_is_blamed_on_the_node(void **state)
 {
     struct instance_spec *spec = make_spec(false);
     for (unsigned i = 0; i < 4; i++) {
-        struct owner owner = {.is_down = i / 2 == 1};
-        struct store_op op = {.kind = STORE_STATE, .service = "web", .id = "x", .spec = spec, .owner = &owner};
+        struct node_info owner = {.is_down = i / 2 == 1};
+        struct store_op op = {.kind = STORE_STATE, .service = "web", .id = "x", .spec = spec, .remote_owner = &owner};
         struct buf value;
         op.state = i % 2 == 1 ? STATE_CRITICAL : STATE_DRAINING;
         encode(&op, &value);

@@ -90,7 +90,7 @@ static void assert_chosen(const char *own_offer, const struct node_list *nodes, 
 static void assert_node_chooses(const char *const offers[NODES_MAX], size_t self, const char *expected)
 {
     static const char *const names[NODES_MAX] = {"n0", "n1", "n2", "n3", "n4", "n5", "n6", "n7"};
-    struct owner nodes[NODES_MAX] = {{0}};
+    struct node_info nodes[NODES_MAX] = {{0}};
     size_t n = 0;
     while (n < NODES_MAX && offers[n] != NULL)
         n++;

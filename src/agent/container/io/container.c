@@ -285,7 +285,7 @@ static void end_choice(struct container *c, enum port_state result)
     if (c->probed_choice < choices->main)
         result = PORT_UNKNOWN;
     lifecycle_probed(&c->lifecycle, result, clock_mono_ms());
-    if (c->lifecycle.port == PORT_UNREACHABLE && c->state.health == CHECK_NONE && c->state.owner_restarted_s == 0)
+    if (c->lifecycle.port == PORT_UNREACHABLE && c->state.health == CHECK_NONE && c->state.provider_restarted_s == 0)
         log_event(LOG_LEVEL_WARN, "container_unreachable", "container", c->name, "address",
                   c->translation.probe_address, "impact", "it is served, although its port may not be open yet", "fix",
                   "give it a HEALTHCHECK, or connect the agent to its network", NULL);
@@ -379,7 +379,7 @@ static void translate(struct container *c, const struct inspection *i)
     char route[ADDRESS_TEXT_MAX];
     const struct translation_input in = {
         .container = i->container,
-        .owner = i->owner != NULL ? i->owner : i->container,
+        .provider = i->provider != NULL ? i->provider : i->container,
         .inherited = c->inherited,
         .uses_compose = t->options.compose,
         .open_port = c->open_port,
@@ -401,13 +401,13 @@ static void translate(struct container *c, const struct inspection *i)
 
 static void apply_running(struct container *c, const struct inspection *i)
 {
-    const char *owner_id = api_network_owner(i->container);
-    if (owner_id != NULL && c->owner_id[0] == '\0') {
-        CSTR_COPY(c->owner_id, owner_id);
+    const char *provider_id = api_network_provider(i->container);
+    if (provider_id != NULL && c->provider_id[0] == '\0') {
+        CSTR_COPY(c->provider_id, provider_id);
         list_push(&c->table->guests, &c->guest_link);
     }
-    if (i->owner != NULL)
-        c->state.owner_restarted_s = api_owner_restarted_s(i->container, i->owner);
+    if (i->provider != NULL)
+        c->state.provider_restarted_s = api_provider_restarted_s(i->container, i->provider);
     translate(c, i);
     const struct translation *t = &c->translation;
     if (t->spec == NULL) {
@@ -416,8 +416,8 @@ static void apply_running(struct container *c, const struct inspection *i)
         settle(c);
         return;
     }
-    /* A restarted owner may itself listen on a borrowed port, and Docker always replaces the namespace. */
-    bool is_port_lost = c->state.owner_restarted_s != 0 && t->choices.is_borrowed && !c->engine->version.is_podman;
+    /* A restarted provider may itself listen on a borrowed port, and Docker always replaces the namespace. */
+    bool is_port_lost = c->state.provider_restarted_s != 0 && t->choices.is_borrowed && !c->engine->version.is_podman;
     if (lifecycle_inspected(&c->lifecycle, &c->state, t->choices.n > 0 && !is_port_lost, c->inspected_ms)) {
         withdraw(c);
         port_probe_cancel(&c->probe);

@@ -25,10 +25,10 @@ struct container_table {
 
     struct map by_id;
     struct list queue;  /* containers that wait for an inspection */
-    struct list guests; /* containers that have an owner_id */
+    struct list guests; /* containers that have a provider_id */
     size_t n_inspections;
     size_t n_unsettled; /* containers without a first outcome */
-    ev_timer *wakeup;   /* The owner's timer. It is started when the queue can advance, or n_unsettled drops to 0. */
+    ev_timer *wakeup;   /* The source's timer. It is started when the queue can advance, or n_unsettled drops to 0. */
     bool is_full;
 };
 
@@ -37,12 +37,12 @@ struct container {
     struct container_table *table;
     struct engine_link *engine;
     char id[API_ID_SIZE];
-    char owner_id[API_ID_SIZE]; /* api_network_owner, or "" */
+    char provider_id[API_ID_SIZE]; /* api_network_provider, or "" */
     char name[CONTAINER_NAME_MAX + 1];
 
     /* For containers.c: what the listings said. */
-    uint64_t summary_hash, owner_hash;               /* 0 if an event has come since */
-    uint64_t listed, listed_unhealthy, owner_listed; /* engine->n_listings at the time */
+    uint64_t summary_hash, provider_hash;               /* 0 if an event has come since */
+    uint64_t listed, listed_unhealthy, provider_listed; /* engine->n_listings at the time */
 
     struct list guest_link;
     struct list queue_link;

@@ -65,8 +65,8 @@ static void on_event(void *arg, struct engine_link *engine, const struct api_eve
     if (event->action == API_PROBED)
         return;
     LIST_FOR_EACH (struct container, guest, &all->table.guests, guest_link) {
-        if (strcmp(guest->owner_id, event->id) == 0) {
-            guest->owner_hash = 0;
+        if (strcmp(guest->provider_id, event->id) == 0) {
+            guest->provider_hash = 0;
             container_request_inspection(guest);
         }
     }
@@ -150,17 +150,17 @@ void containers_set_host_address(struct container_source *all, const char *addre
 /* ── listings ── */
 
 /* A container that has joined another's network namespace changes with it. */
-static void compare_owner(struct container_source *all, struct engine_link *engine, const json_t *summary)
+static void compare_provider(struct container_source *all, struct engine_link *engine, const json_t *summary)
 {
     const char *id = object_text(summary, "Id");
     LIST_FOR_EACH (struct container, guest, &all->table.guests, guest_link) {
-        if (guest->engine != engine || strcmp(guest->owner_id, id) != 0)
+        if (guest->engine != engine || strcmp(guest->provider_id, id) != 0)
             continue;
         uint64_t hash = api_summary_hash(summary);
-        if (hash != guest->owner_hash)
+        if (hash != guest->provider_hash)
             container_request_inspection(guest);
-        guest->owner_hash = hash;
-        guest->owner_listed = engine->n_listings;
+        guest->provider_hash = hash;
+        guest->provider_listed = engine->n_listings;
     }
 }
 
@@ -168,7 +168,7 @@ static void on_summary(void *arg, struct engine_link *engine, const json_t *summ
 {
     struct container_source *all = arg;
     detect_own_container(all, summary);
-    compare_owner(all, engine, summary);
+    compare_provider(all, engine, summary);
     const char *id = object_text(summary, "Id");
     bool is_known;
     struct container *c = claim(all, engine, id, &is_known);
@@ -199,8 +199,8 @@ static void on_not_healthy(void *arg, struct engine_link *engine, const char *id
 static bool differs_from_listing(const struct container *c)
 {
     const struct engine_link *engine = c->engine;
-    bool has_lost_owner = c->owner_id[0] != '\0' && c->owner_listed != engine->n_listings;
-    if (c->listed != engine->n_listings || has_lost_owner)
+    bool has_lost_provider = c->provider_id[0] != '\0' && c->provider_listed != engine->n_listings;
+    if (c->listed != engine->n_listings || has_lost_provider)
         return true;
     enum check_status health = c->state.health;
     if (!engine->version.is_podman || health == CHECK_NONE)

@@ -10,7 +10,7 @@
 #define HTTP_NOT_FOUND   404
 #define TIMEOUT_MS       10000
 #define NETWORK_ID_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-" /* Podman uses names. */
-#define OWNERS_MAX       4 /* The owner of a network namespace may itself have joined another container's. */
+#define PROVIDERS_MAX    4 /* The provider of a network namespace may itself have joined another container's. */
 
 static void on_done(void *arg, long status, const char *reason);
 
@@ -60,13 +60,13 @@ static const char *choose_next(struct inspection *i)
         i->subject = INSPECT_IMAGE;
         return object_text(i->container, "Image");
     }
-    const json_t *owner = i->owner != NULL ? i->owner : i->container;
-    if (api_network_owner(owner) != NULL && i->n_owners++ < OWNERS_MAX) {
-        i->subject = INSPECT_OWNER;
-        return api_network_owner(owner);
+    const json_t *provider = i->provider != NULL ? i->provider : i->container;
+    if (api_network_provider(provider) != NULL && i->n_providers++ < PROVIDERS_MAX) {
+        i->subject = INSPECT_PROVIDER;
+        return api_network_provider(provider);
     }
     i->subject = INSPECT_NETWORK;
-    i->network_id = find_unknown_network(i, owner);
+    i->network_id = find_unknown_network(i, provider);
     return i->network_id;
 }
 
@@ -83,9 +83,9 @@ static void keep_response(struct inspection *i)
         i->inherited = labels_of_image(response);
         json_decref(response);
         break;
-    case INSPECT_OWNER:
-        json_decref(i->owner);
-        i->owner = response;
+    case INSPECT_PROVIDER:
+        json_decref(i->provider);
+        i->provider = response;
         break;
     case INSPECT_NETWORK:
         if (json_object_set(i->routable, i->network_id, json_boolean(api_network_is_routable(response))) != 0)
@@ -106,7 +106,7 @@ static void handle_not_found(struct inspection *i)
                 "its image no longer exists, so the origin of its labels is unknown; recreate the container, or give "
                 "the agent --image-labels");
         break;
-    case INSPECT_OWNER:
+    case INSPECT_PROVIDER:
         i->done(i, 0, NULL); /* The translation reports that the container has no address. */
         break;
     case INSPECT_NETWORK:
@@ -156,7 +156,7 @@ void inspection_fini(struct inspection *i)
 {
     engine_request_cancel(i->request);
     json_decref(i->container);
-    json_decref(i->owner);
+    json_decref(i->provider);
     json_decref(i->inherited);
     json_decref(i->routable);
     json_decref(i->response);

@@ -21,15 +21,15 @@ struct inspection {
     inspection_done_fn *done;
 
     /* The results. The last two are NULL unless they are needed, and the container runs and has relevant labels. */
-    json_t *container, *owner;
+    json_t *container, *provider;
     json_t *inherited; /* labels_of_image */
 
     /* private */
     struct engine_request *request;
-    enum { INSPECT_CONTAINER, INSPECT_IMAGE, INSPECT_OWNER, INSPECT_NETWORK } subject;
+    enum { INSPECT_CONTAINER, INSPECT_IMAGE, INSPECT_PROVIDER, INSPECT_NETWORK } subject;
     const char *network_id;
     json_t *response;
-    unsigned n_owners;
+    unsigned n_providers;
 };
 
 /* `id` must be valid (api_id_is_valid). */

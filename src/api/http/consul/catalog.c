@@ -176,7 +176,7 @@ static void list_node(struct http_call *call, struct json *j, struct instance *i
         write_node(call, j, description, NULL);
 }
 
-static void write_server(struct http_call *call, struct json *j, const struct owner *node)
+static void write_server(struct http_call *call, struct json *j, const struct node_info *node)
 {
     write_node(call, j, NULL, node->name);
 }
@@ -223,7 +223,7 @@ static void list_of_node(struct http_call *call, struct json *j, struct instance
 static void open_node(struct http_call *call, struct json *j)
 {
     const struct http_server *s = call->server;
-    const struct owner *member = consul_cluster_node(s, call->args[0]);
+    const struct node_info *member = consul_cluster_node(s, call->args[0]);
     if (member != NULL)
         consul_write_node(j, "Node", s, NULL, member->name);
     else if (consul_is_server(s, call->args[0]))

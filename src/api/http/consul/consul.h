@@ -35,7 +35,7 @@ enum check_status consul_served_status(const struct http_call *call, const struc
 enum check_status consul_own_status(const struct instance *i);
 
 /* Calls `each` for all listed cluster nodes, or for a standalone server itself. */
-typedef void consul_node_fn(struct http_call *call, struct json *j, const struct owner *node);
+typedef void consul_node_fn(struct http_call *call, struct json *j, const struct node_info *node);
 void consul_each_node(struct http_call *call, struct json *j, consul_node_fn *each);
 /* Adds a node's ID, name, addresses and datacenter to an open object. The node is that of `i` or, if `i` is NULL, the
  * server called `name`. */

@@ -387,7 +387,7 @@ static const struct instance *find_instance_of_node(const struct http_call *call
         return newest;
     if (s->nodes == NULL)
         return NULL;
-    const struct owner *member = consul_cluster_node(s, node);
+    const struct node_info *member = consul_cluster_node(s, node);
     if (member != NULL && member->is_live)
         return NULL;
     return http_ids_agent_instance(s->ids, node);

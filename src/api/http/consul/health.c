@@ -27,7 +27,7 @@ static void write_entry(struct http_call *call, struct json *j, struct instance 
     consul_write_service(j, "Service", call->server, i);
     json_open(j, "Checks", '[');
     if (!consul_is_external(i)) {
-        bool is_owner_down = i->owner != NULL && !i->owner->is_live;
+        bool is_owner_down = i->remote_owner != NULL && !i->remote_owner->is_live;
         consul_write_node_check(j, consul_node_name(call->server, i), is_owner_down && i->state == STATE_CRITICAL);
     }
     struct consul_check check;
@@ -92,7 +92,7 @@ static void write_node_check(struct http_call *call, struct json *j, const char 
 }
 
 /* Writes the serfHealth check of a node if it has the status that the path names. */
-static void node_in_state(struct http_call *call, struct json *j, const struct owner *node)
+static void node_in_state(struct http_call *call, struct json *j, const struct node_info *node)
 {
     /* Clients drop all instances of a critical node, so a node whose instances were all adopted is omitted. */
     if (node->is_down && node->n_instances == 0)
@@ -112,7 +112,7 @@ static void nodes_in_state(struct http_call *call, struct json *j)
 /* Writes the serfHealth check of the node that the path names. An external node has none. */
 static void check_of_node(struct http_call *call, struct json *j)
 {
-    const struct owner *node = consul_cluster_node(call->server, call->args[0]);
+    const struct node_info *node = consul_cluster_node(call->server, call->args[0]);
     const struct instance *i = http_ids_node_instance(call->server, call->args[0]);
     if (node != NULL)
         write_node_check(call, j, node->name, node->is_down);

@@ -36,11 +36,11 @@ bool consul_names_node(const char *wanted, const char *node_name)
     return strlen(wanted) == sizeof(id) - 1 && strcmp(consul_node_id(node_name, id), wanted) == 0;
 }
 
-const struct owner *consul_cluster_node(const struct http_server *s, const char *name)
+const struct node_info *consul_cluster_node(const struct http_server *s, const char *name)
 {
     if (s->nodes == NULL)
         return NULL;
-    for (const struct owner *node = s->nodes->self; node != NULL; node = node->next)
+    for (const struct node_info *node = s->nodes->self; node != NULL; node = node->next)
         if (node->is_listed && consul_names_node(name, node->name))
             return node;
     return NULL;
@@ -58,7 +58,7 @@ static const char *host_at(const struct http_server *s, const char *address)
         return s->node;
     if (s->nodes == NULL)
         return address;
-    for (const struct owner *node = s->nodes->self; node != NULL; node = node->next)
+    for (const struct node_info *node = s->nodes->self; node != NULL; node = node->next)
         if (node->is_listed && strcmp(node->host, address) == 0)
             return node->name;
     return address;
@@ -163,7 +163,7 @@ static const char *server_of(const struct http_server *s, const struct instance 
     const char *registered_at = attribute_text(i->spec, ATTRIBUTE_NODE);
     if (s->nodes != NULL && registered_at != NULL)
         return registered_at;
-    return i->owner != NULL ? i->owner->name : s->node;
+    return i->remote_owner != NULL ? i->remote_owner->name : s->node;
 }
 
 const char *consul_keeper_address(const struct instance_spec *spec)

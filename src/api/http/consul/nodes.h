@@ -26,7 +26,7 @@ char *consul_node_id(const char *name, char out[CONSUL_NODE_ID_MAX]); /* derives
 /* Returns true if `wanted` is the node's name, in any letter case, or its ID. */
 bool consul_names_node(const char *wanted, const char *node_name);
 /* Returns the listed cluster node with this name or ID, or NULL. */
-const struct owner *consul_cluster_node(const struct http_server *s, const char *name);
+const struct node_info *consul_cluster_node(const struct http_server *s, const char *name);
 bool consul_is_server(const struct http_server *s, const char *name); /* this server or a listed cluster node */
 
 /* ── the caller ── */

@@ -51,7 +51,7 @@ enum http_outcome consul_peers(struct http_call *call)
 }
 
 /* Writes a node as a member of Consul's gossip pool. The port and the protocol versions are placeholders. */
-static void write_member(struct http_call *call, struct json *j, const struct owner *node)
+static void write_member(struct http_call *call, struct json *j, const struct node_info *node)
 {
     const struct http_server *s = call->server;
     json_open(j, NULL, '{');
@@ -88,9 +88,9 @@ enum http_outcome consul_agent_members(struct http_call *call)
 enum http_outcome consul_agent_self(struct http_call *call)
 {
     const struct http_server *s = call->server;
-    struct owner agent = {.name = consul_agent_name(call)};
+    struct node_info agent = {.name = consul_agent_name(call)};
     CSTR_COPY(agent.host, consul_agent_address(call));
-    const struct owner *member = consul_cluster_node(s, agent.name);
+    const struct node_info *member = consul_cluster_node(s, agent.name);
     char id[CONSUL_NODE_ID_MAX];
     struct json j;
     if (!consul_begin(call, 0, &j))

@@ -138,12 +138,12 @@ void consul_each_node(struct http_call *call, struct json *j, consul_node_fn *ea
 {
     const struct http_server *s = call->server;
     if (s->nodes == NULL) {
-        struct owner standalone = {.name = s->node, .is_live = true, .is_listed = true};
+        struct node_info standalone = {.name = s->node, .is_live = true, .is_listed = true};
         CSTR_COPY(standalone.host, s->node_address);
         each(call, j, &standalone);
         return;
     }
-    for (const struct owner *node = s->nodes->self; node != NULL; node = node->next)
+    for (const struct node_info *node = s->nodes->self; node != NULL; node = node->next)
         if (node->is_listed)
             each(call, j, node);
 }
@@ -165,7 +165,7 @@ static const char *address_of_node(const struct http_server *s, const struct ins
                                    char buffer[ADDRESS_TEXT_MAX])
 {
     if (s->nodes != NULL && !consul_is_external(i)) {
-        const struct owner *node = s->nodes->find(s->nodes, name);
+        const struct node_info *node = s->nodes->find(s->nodes, name);
         if (node != NULL && node->host[0] != '\0')
             return node->host;
     }

@@ -128,11 +128,11 @@ static bool may_read_word(struct http_call *call, const char *word, size_t len)
     publish_strip_own_subdomain(call->server->deps->publisher, &name);
     if (publish_lookup(call->server->deps->publisher, &name, &match) != 0)
         return false;
-    if (match.owner[0] == '\0' || match.is_static)
+    if (match.service_label[0] == '\0' || match.is_static)
         return true;
-    if (match.has_static_owner && match.service == NULL) /* A wildcard or DNAME may cover the name. */
+    if (match.is_service_static && match.service == NULL) /* A wildcard or DNAME may cover the name. */
         return true;
-    return http_is_allowed(call, RIGHT_READ, match.owner);
+    return http_is_allowed(call, RIGHT_READ, match.service_label);
 }
 
 /* Checks every absolute name in the text of a response, because aliases and additional records lead to other

@@ -154,7 +154,7 @@ static void continue_forget(struct protocol_state *p)
     if (f->node[0] == '\0')
         return;
     const struct node_list *nodes = p->deps.cluster->nodes;
-    const struct owner *node = nodes->find(nodes, f->node);
+    const struct node_info *node = nodes->find(nodes, f->node);
     struct node_report report = {.is_forgotten = false};
     if (node != NULL)
         (void)nodes->report(nodes, node, &report);

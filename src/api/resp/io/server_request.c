@@ -296,7 +296,7 @@ static size_t request_max(const struct conn *c)
 }
 
 /* Returns the name under which the connection shares the server's resources, or NULL if it has no credential. */
-static const char *owner_name(const struct conn *c)
+static const char *tenant_name(const struct conn *c)
 {
     if (c->client.is_node)
         return "cluster nodes";
@@ -307,7 +307,7 @@ static const char *owner_name(const struct conn *c)
 
 uint64_t conn_queue(const struct conn *c)
 {
-    return admission_queue(&c->server->admission, &c->admission, owner_name(c));
+    return admission_queue(&c->server->admission, &c->admission, tenant_name(c));
 }
 
 /* Returns the queue in which `cmd`, which may be NULL, waits for its turn. */
@@ -315,7 +315,7 @@ static uint64_t request_queue(const struct conn *c, const struct command *cmd)
 {
     bool may_log_in = cmd != NULL && cmd->right == RIGHT_NONE;
 
-    if (may_log_in && owner_name(c) == NULL)
+    if (may_log_in && tenant_name(c) == NULL)
         return admission_login_queue(&c->admission);
     return conn_queue(c);
 }
@@ -415,10 +415,10 @@ static void update_rank(struct conn *c)
 {
     const struct access_client *client = &c->client.access;
     struct admission *admission = &c->server->admission;
-    const char *owner = owner_name(c);
+    const char *tenant = tenant_name(c);
 
-    if (owner != NULL)
-        admission_use(admission, &c->admission, RANK_TRUSTED, owner);
+    if (tenant != NULL)
+        admission_use(admission, &c->admission, RANK_TRUSTED, tenant);
     else if (access_allows(client, RIGHT_ANY, NULL))
         admission_use(admission, &c->admission, c->has_written ? RANK_TRUSTED : RANK_READER, NULL);
 }

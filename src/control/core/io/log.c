@@ -31,7 +31,7 @@ static const char *state_reason(const struct registry_change *x, char out[CHECKS
     bool is_in_maintenance = new_state == STATE_MAINTENANCE;
     if (was_in_maintenance != is_in_maintenance)
         return i->is_host_drained ? "HOST DRAIN" : "HOST OFF";
-    if (i->owner != NULL)
+    if (i->remote_owner != NULL)
         return change_health_reason(x, out);
     if (new_state == STATE_LOST)
         return "lease expired, but the removal could not be written to the store";

@@ -38,7 +38,7 @@ struct probe_exchange {
 
 struct exchange_attempt {
     struct list link;
-    struct probe_exchange *owner;
+    struct probe_exchange *prober;
     uint64_t probe;
     const struct check_spec *spec;
     struct probe_target target;
@@ -54,8 +54,8 @@ struct exchange_attempt {
 
 static void exchange_free(struct exchange_attempt *x)
 {
-    ev_timer_stop(x->owner->loop, &x->timeout);
-    ev_io_stop(x->owner->loop, &x->io);
+    ev_timer_stop(x->prober->loop, &x->timeout);
+    ev_io_stop(x->prober->loop, &x->io);
     tls_close(x->tls);
     if (x->io.fd >= 0)
         close(x->io.fd);
@@ -74,7 +74,7 @@ static void finish(struct exchange_attempt *x, struct probe_result result)
         result.response_ms = (uint32_t)(clock_mono_ms() - x->connected_ms);
     }
     target_annotate(&x->target, &result, summary);
-    x->owner->done(x->owner->arg, x->probe, &result);
+    x->prober->done(x->prober->arg, x->probe, &result);
     exchange_free(x);
 }
 
@@ -97,10 +97,10 @@ static bool matches(const struct exchange_attempt *x, const uint8_t *response, s
 /* Makes `callback` the next step, once the socket is ready for `events`. */
 static void wait_for(struct exchange_attempt *x, int events, void (*callback)(struct ev_loop *, ev_io *, int))
 {
-    ev_io_stop(x->owner->loop, &x->io);
+    ev_io_stop(x->prober->loop, &x->io);
     ev_io_set(&x->io, x->io.fd, events);
     ev_set_cb(&x->io, callback);
-    ev_io_start(x->owner->loop, &x->io);
+    ev_io_start(x->prober->loop, &x->io);
 }
 
 /* ── UDP ── */
@@ -197,10 +197,10 @@ static void on_stream_ready(struct ev_loop *loop, ev_io *io, int events)
 /* Returns 0, ERR_NOMEM, or ERR_BADARG if the CA file is invalid. */
 static int start_tls(struct exchange_attempt *x, struct err *e)
 {
-    struct tls **context = &x->owner->tls[x->spec->is_insecure];
+    struct tls **context = &x->prober->tls[x->spec->is_insecure];
     if (*context == NULL) {
         const struct tls_files files = {
-            .ca = x->owner->ca_file, .is_insecure = x->spec->is_insecure, .is_probe = true, .is_resp = true};
+            .ca = x->prober->ca_file, .is_insecure = x->spec->is_insecure, .is_probe = true, .is_resp = true};
         int rc = tls_new(&files, context, e);
         if (rc != 0)
             return rc;
@@ -223,7 +223,7 @@ static void start_stream(struct exchange_attempt *x)
         finish(x, result_unknown(e.text));
         return;
     }
-    x->owner->cost(x->owner->arg, x->probe, is_tls ? PROBE_COST_HANDSHAKE : PROBE_COST_CONNECTION);
+    x->prober->cost(x->prober->arg, x->probe, is_tls ? PROBE_COST_HANDSHAKE : PROBE_COST_CONNECTION);
     wait_for(x, EV_WRITE, on_stream_ready);
 }
 
@@ -237,7 +237,7 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
     char text[RESULT_TIMEOUT_MAX];
     bool is_udp = x->spec->type == CHECK_UDP;
     if (x->dial != NULL && dial_is_resolving(x->dial)) {
-        lookups_abandon(x->owner->lookups, x->target.client, clock_mono_ms());
+        lookups_abandon(x->prober->lookups, x->target.client, clock_mono_ms());
         finish(x, result_timeout(TIMEOUT_RESPONSE, "timeout while resolving the host name"));
     } else if (x->dial != NULL) {
         if (!is_udp)
@@ -271,7 +271,7 @@ static void on_dialled(void *arg, int fd, int os_errno, const char *reason)
     bool is_udp = x->spec->type == CHECK_UDP;
     /* A UDP timeout may pass, and a lost SYN must not count against an adaptive check, so their targets get it all. */
     if (is_udp || x->spec->is_adaptive)
-        ev_timer_again(x->owner->loop, &x->timeout);
+        ev_timer_again(x->prober->loop, &x->timeout);
     if (is_udp)
         send_datagram(x);
     else
@@ -294,7 +294,7 @@ int probe_exchange_start(struct probe_exchange *p, const struct probe_job *job, 
     struct exchange_attempt *x = malloc(sizeof(*x));
     if (x == NULL)
         return err_set(e, ERR_NOMEM, "cannot start the probe: out of memory");
-    *x = (struct exchange_attempt){.owner = p, .probe = job->probe, .spec = job->check_spec, .target = *target};
+    *x = (struct exchange_attempt){.prober = p, .probe = job->probe, .spec = job->check_spec, .target = *target};
     x->timeout_ms = job->check_spec->timeout_ms;
     x->started_ms = clock_mono_ms();
     bool is_udp = x->spec->type == CHECK_UDP;

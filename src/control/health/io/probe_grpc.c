@@ -48,8 +48,8 @@ struct probe_grpc {
 };
 
 struct connection {
-    struct map_node node; /* in owner->idle while `probe` is NULL */
-    struct probe_grpc *owner;
+    struct map_node node; /* in prober->idle while `probe` is NULL */
+    struct probe_grpc *prober;
     struct grpc *grpc;
     struct probe *probe;
     uint64_t key, endpoint;
@@ -58,7 +58,7 @@ struct connection {
 
 struct probe {
     struct list link;
-    struct probe_grpc *owner;
+    struct probe_grpc *prober;
     uint64_t id;
     const struct check_spec *spec;
     struct probe_target target;
@@ -75,8 +75,8 @@ struct probe {
 
 static void connection_leave_idle(struct connection *c)
 {
-    ev_timer_stop(c->owner->loop, &c->expiry);
-    map_remove(&c->owner->idle, &c->node);
+    ev_timer_stop(c->prober->loop, &c->expiry);
+    map_remove(&c->prober->idle, &c->node);
 }
 
 /* Closes a connection, whether it is idle or belongs to a probe. Accepts NULL. */
@@ -86,7 +86,7 @@ static void connection_free(struct connection *c)
         return;
     if (c->probe == NULL)
         connection_leave_idle(c);
-    c->owner->connections->n--;
+    c->prober->connections->n--;
     grpc_free(c->grpc);
     free(c);
 }
@@ -104,12 +104,12 @@ static void keep_connection(struct probe *p)
     struct connection *c = p->connection;
     if (!p->spec->is_adaptive || !grpc_is_ready(c->grpc))
         return;
-    if (idle_is_full(p->owner->connections, p->target.has_large_token))
+    if (idle_is_full(p->prober->connections, p->target.has_large_token))
         return;
     p->connection = NULL;
     c->probe = NULL;
-    map_insert(&c->owner->idle, &c->node, c->key);
-    timer_restart(c->owner->loop, &c->expiry, IDLE_MS / 1e3);
+    map_insert(&c->prober->idle, &c->node, c->key);
+    timer_restart(c->prober->loop, &c->expiry, IDLE_MS / 1e3);
 }
 
 /* Returns an idle connection that the probe may use, or NULL. Only adaptive checks reuse one. It closes the connection
@@ -117,7 +117,7 @@ static void keep_connection(struct probe *p)
 static struct connection *find_connection(const struct probe *p, uint64_t key, bool must_reconnect)
 {
     const struct probe_target *t = &p->target;
-    struct connection *c = map_entry(map_first(&p->owner->idle, key), offsetof(struct connection, node));
+    struct connection *c = map_entry(map_first(&p->prober->idle, key), offsetof(struct connection, node));
     if (c == NULL || !p->spec->is_adaptive)
         return NULL;
     bool is_denied = target_denial(t, target_address(t, t->host), t->port) != NULL; /* after a reload */
@@ -131,8 +131,8 @@ static struct connection *find_connection(const struct probe *p, uint64_t key, b
 
 static void probe_free(struct probe *p)
 {
-    ev_timer_stop(p->owner->loop, &p->timeout);
-    connect_watch_stop(&p->connect, p->owner->loop);
+    ev_timer_stop(p->prober->loop, &p->timeout);
+    connect_watch_stop(&p->connect, p->prober->loop);
     list_remove(&p->link);
     connection_free(p->connection);
     free(p);
@@ -141,14 +141,14 @@ static void probe_free(struct probe *p)
 /* Frees the probe, with any connection that it still has, and then reports its result. */
 static void finish(struct probe *p, struct probe_result result)
 {
-    struct probe_grpc *owner = p->owner;
+    struct probe_grpc *prober = p->prober;
     uint64_t id = p->id;
     char summary[CHECK_OUTPUT_MAX];
     result.response_ms = (uint32_t)(clock_mono_ms() - p->started_ms);
     result.round_trip_ms = p->opening_ms;
     target_annotate(&p->target, &result, summary);
     probe_free(p);
-    owner->done(owner->arg, id, &result);
+    prober->done(prober->arg, id, &result);
 }
 
 /* Ends the probe as critical. A host name lookup that is still running is recorded as abandoned. */
@@ -157,7 +157,7 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
     struct probe *p = timer->data;
     char text[RESULT_TIMEOUT_MAX];
     if (grpc_is_resolving(p->connection->grpc))
-        lookups_abandon(p->owner->lookups, p->target.client, clock_mono_ms());
+        lookups_abandon(p->prober->lookups, p->target.client, clock_mono_ms());
     if (p->connect.is_late && grpc_is_connecting(p->connection->grpc))
         finish(p, result_timeout(TIMEOUT_CONNECT, RESULT_NO_CONNECTION));
     else
@@ -173,13 +173,13 @@ static bool is_connecting(const void *arg)
 static void on_late_connection(void *arg)
 {
     struct probe *p = arg;
-    ev_timer_again(p->owner->loop, &p->timeout);
+    ev_timer_again(p->prober->loop, &p->timeout);
 }
 
 static void on_connect_timeout(void *arg)
 {
     struct probe *p = arg;
-    on_timeout(p->owner->loop, &p->timeout, 0);
+    on_timeout(p->prober->loop, &p->timeout, 0);
 }
 
 static const struct connect_callbacks connect_callbacks = {is_connecting, on_late_connection, on_connect_timeout};
@@ -246,7 +246,7 @@ static void on_opened(void *arg)
     struct probe *p = c->probe;
     p->opening_ms = 1 + (uint32_t)(clock_mono_ms() - p->started_ms);
     p->started_ms = clock_mono_ms();
-    p->owner->cost(p->owner->arg, p->id, p->spec->type == CHECK_GRPCS ? PROBE_COST_HANDSHAKE : PROBE_COST_CONNECTION);
+    p->prober->cost(p->prober->arg, p->id, p->spec->type == CHECK_GRPCS ? PROBE_COST_HANDSHAKE : PROBE_COST_CONNECTION);
     if (!grpc_is_ready(c->grpc)) /* the server announced its shutdown during the handshake */
         finish(p, result_error("the gRPC server is shutting down"));
     else if (!start_call(p))
@@ -265,7 +265,7 @@ static void on_closed(void *arg, int code, const char *reason)
             finish(c->probe, result_of_errno(grpc_open_errno(c->grpc), reason));
         return;
     }
-    struct idle_connections *connections = c->owner->connections;
+    struct idle_connections *connections = c->prober->connections;
     connections->closed(connections->arg, c->endpoint);
     connection_free(c);
 }
@@ -294,7 +294,7 @@ static int get_tls(struct probe_grpc *g, const struct check_spec *spec, struct t
 static uint64_t connection_key(const struct probe *p, const struct grpc_options *o)
 {
     const uint32_t numbers[] = {o->port, p->spec->type, p->spec->is_insecure, p->target.reach};
-    uint64_t key = hash_bytes(numbers, sizeof(numbers), p->owner->seed);
+    uint64_t key = hash_bytes(numbers, sizeof(numbers), p->prober->seed);
     key = hash_bytes(o->host, strlen(o->host), key);
     return hash_bytes(o->server_name, strlen(o->server_name), key);
 }
@@ -336,7 +336,7 @@ static int open_probe(struct probe_grpc *g, const struct probe_job *job, struct 
     c = malloc(sizeof(*c));
     if (c == NULL)
         return err_set_code(e, ERR_NOMEM);
-    *c = (struct connection){.owner = g, .probe = p, .key = key, .endpoint = job->endpoint};
+    *c = (struct connection){.prober = g, .probe = p, .key = key, .endpoint = job->endpoint};
     ev_init(&c->expiry, on_expiry);
     c->expiry.data = c;
     p->connection = c;
@@ -358,7 +358,7 @@ int probe_grpc_start(struct probe_grpc *g, const struct probe_job *job, const st
     pb__health_check_request__init(&m);
     m.service = (char *)(uintptr_t)job->check_spec->path;
     p->len = pb__health_check_request__pack(&m, p->request);
-    p->owner = g;
+    p->prober = g;
     p->target = *target;
     p->id = job->probe;
     p->started_ms = clock_mono_ms();

@@ -46,7 +46,7 @@
 
 struct probe_transfer {
     struct list link; /* in net->running or net->spare */
-    struct probe_net *owner;
+    struct probe_net *prober;
     CURL *easy;
     struct curl_loop *loop; /* the shard that runs this transfer */
     uint64_t probe, deadline_ms;
@@ -201,7 +201,7 @@ static curl_socket_t open_socket(void *arg, curlsocktype purpose, struct curl_so
     t->is_unanswered = false;
     if (t->is_hidden)
         hide_connection(t->fd);
-    t->owner->connections->n++;
+    t->prober->connections->n++;
     return t->fd;
 }
 
@@ -231,7 +231,7 @@ static bool allows_peer(void *arg, const char *address, uint16_t port)
 static CURLcode on_tls_context(CURL *easy, void *ctx, void *arg)
 {
     const struct probe_transfer *t = arg;
-    struct probe_net *n = t->owner;
+    struct probe_net *n = t->prober;
     tls_accept_old_servers(ctx, t->is_insecure);
     if (t->is_insecure)
         return CURLE_OK;
@@ -260,7 +260,7 @@ static bool set_common(struct probe_transfer *t)
            curl_easy_setopt(e, CURLOPT_OPENSOCKETFUNCTION, open_socket) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_OPENSOCKETDATA, t) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_CLOSESOCKETFUNCTION, close_socket) == CURLE_OK &&
-           curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, t->owner) == CURLE_OK &&
+           curl_easy_setopt(e, CURLOPT_CLOSESOCKETDATA, t->prober) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_HTTP_VERSION, CURL_HTTP_VERSION_1_1) == CURLE_OK &&
            curl_easy_setopt(e, CURLOPT_PATH_AS_IS, 1L) == CURLE_OK &&
@@ -285,7 +285,7 @@ static struct probe_transfer *transfer_get(struct probe_net *n)
     if (t == NULL)
         return NULL;
     list_init(&t->link);
-    t->owner = n;
+    t->prober = n;
     t->easy = curl_easy_init();
     if (t->easy == NULL || !set_common(t)) {
         transfer_free(t);
@@ -439,14 +439,14 @@ static void on_late_connection(void *arg)
     struct probe_transfer *t = arg;
     curl_loop_remove(t->loop, t->easy);
     t->deadline_ms = clock_mono_ms() + t->request.spec->timeout_ms;
-    restart(t->owner, t);
+    restart(t->prober, t);
 }
 
 static void on_connect_timeout(void *arg)
 {
     struct probe_transfer *t = arg;
     curl_loop_remove(t->loop, t->easy);
-    finish(t->owner, t, CURLE_OPERATION_TIMEDOUT, 0);
+    finish(t->prober, t, CURLE_OPERATION_TIMEDOUT, 0);
 }
 
 /* Watches the handshake if the target is an IP address. With a host name, libcurl may try several addresses at once, so

@@ -9,7 +9,7 @@
 
 struct tcp_attempt {
     struct list link;
-    struct probe_tcp *owner;
+    struct probe_tcp *prober;
     uint64_t probe;
     uint32_t timeout_ms;
     struct probe_target target;
@@ -30,7 +30,7 @@ static void on_dialled(void *arg, int fd, int os_errno, const char *reason)
         result = result_of_errno(os_errno, reason);
     target_annotate(&a->target, &result, summary);
     list_remove(&a->link);
-    a->owner->done(a->owner->arg, a->probe, &result);
+    a->prober->done(a->prober->arg, a->probe, &result);
     free(a);
 }
 
@@ -40,7 +40,7 @@ int probe_tcp_start(struct probe_tcp *t, const struct probe_job *job, const stru
     if (a == NULL)
         return err_set(e, ERR_NOMEM, "cannot start the probe: out of memory");
     *a = (struct tcp_attempt){
-        .owner = t, .probe = job->probe, .timeout_ms = job->check_spec->timeout_ms, .target = *target};
+        .prober = t, .probe = job->probe, .timeout_ms = job->check_spec->timeout_ms, .target = *target};
     uint32_t limit_ms = a->timeout_ms;
     if (job->connect_timeout_ms != 0)
         limit_ms = job->connect_timeout_ms;

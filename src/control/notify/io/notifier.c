@@ -47,7 +47,7 @@ bool notifier_runs_programs(const struct config_notify *c)
  * reused. */
 static void report_result(struct delivery *d)
 {
-    const struct notifier_result r = {.notifier = d->owner->config->name,
+    const struct notifier_result r = {.notifier = d->notifier->config->name,
                                       .message = d->message,
                                       .code = d->code,
                                       .retry_after_s = d->retry_after_s,
@@ -57,7 +57,7 @@ static void report_result(struct delivery *d)
                                       .transcript = buf_cstr(&d->transcript)};
     d->done(d->arg, &r);
     d->done = NULL;
-    ev_timer_stop(d->owner->loop, &d->done_timer);
+    ev_timer_stop(d->notifier->loop, &d->done_timer);
     transfer_free(d->transfer);
     buf_fini(&d->body);
     buf_fini(&d->transcript);
@@ -76,7 +76,7 @@ void delivery_end(struct delivery *d, int code, const char *remedy, const char *
     va_end(args);
     d->code = code;
     d->remedy = remedy;
-    ev_timer_start(d->owner->loop, &d->done_timer);
+    ev_timer_start(d->notifier->loop, &d->done_timer);
 }
 
 /* ── programs ── */
@@ -95,12 +95,12 @@ static void on_program_end(void *arg, uint64_t number, const struct program_resu
     struct delivery *d = arg;
     buf_puts(&d->transcript, end->output);
     if (end->status == 0) {
-        delivery_end(d, 0, "", "%s", d->owner->program.argv[0]);
+        delivery_end(d, 0, "", "%s", d->notifier->program.argv[0]);
         return;
     }
     int code = ERR_IO;
     const char *remedy = "";
-    if (is_sendmail(d->owner->config)) {
+    if (is_sendmail(d->notifier->config)) {
         if (is_rejected(end))
             code = ERR_BADARG;
         if (strstr(end->output, "Permission denied") != NULL)
@@ -145,13 +145,13 @@ static int run_program(struct delivery *d, const struct notify_message *m)
     if (env == NULL)
         return ERR_NOMEM;
     const struct program_job job = {.arg = d,
-                                    .program = &d->owner->program,
+                                    .program = &d->notifier->program,
                                     .env = env,
                                     .input = d->body.data,
                                     .input_len = d->body.len,
                                     .timeout_ms = PROGRAM_TIMEOUT_MS};
     struct err e;
-    if (program_start(d->owner->programs, &job, &e) != 0)
+    if (program_start(d->notifier->programs, &job, &e) != 0)
         delivery_end(d, ERR_IO, "", "%s", e.text);
     free(env);
     return 0;
@@ -218,7 +218,7 @@ static int send_datagram(const char *path, const struct buf *data)
 /* Sends the formatted message to the syslog socket, and ends the delivery with the result. */
 static void send_syslog(struct delivery *d)
 {
-    const char *path = d->owner->config->server;
+    const char *path = d->notifier->config->server;
     if (path == NULL)
         path = SYSLOG_SOCKET;
     int error = send_datagram(path, &d->body);
@@ -245,8 +245,8 @@ static void crlf_to_lf(struct buf *mail)
 /* Formats the message into d->body as the notifier's type requires. */
 static void write_body(struct delivery *d, const struct notify_message *m)
 {
-    const struct config_notify *c = d->owner->config;
-    const struct notify_mail mail = {.from = d->owner->from, .to = (const char *const *)c->to, .n_to = c->n_to};
+    const struct config_notify *c = d->notifier->config;
+    const struct notify_mail mail = {.from = d->notifier->from, .to = (const char *const *)c->to, .n_to = c->n_to};
     switch (c->type) {
     case CONFIG_NOTIFY_MAIL:
         notify_mail(m, &mail, &d->body);
@@ -272,9 +272,9 @@ static int start_delivery(struct delivery *d, const struct notify_message *m)
     write_body(d, m);
     if (d->body.failed)
         return ERR_NOMEM;
-    if (d->owner->programs != NULL)
+    if (d->notifier->programs != NULL)
         return run_program(d, m);
-    if (d->owner->config->type != CONFIG_NOTIFY_SYSLOG)
+    if (d->notifier->config->type != CONFIG_NOTIFY_SYSLOG)
         return transfer_start(d);
     send_syslog(d);
     return 0;
@@ -284,7 +284,7 @@ void notifier_send(struct notifier *n, const struct notify_message *m, notifier_
 {
     struct delivery *d = m->is_test ? &n->test : &n->regular;
     must(d->done == NULL);
-    *d = (struct delivery){.owner = n, .done = done, .arg = arg, .message = m->id, .began_ms = clock_mono_ms()};
+    *d = (struct delivery){.notifier = n, .done = done, .arg = arg, .message = m->id, .began_ms = clock_mono_ms()};
     notify_message_id(m, d->id);
     ev_timer_init(&d->done_timer, on_done_timer, 0., 0.);
     int rc = start_delivery(d, m);

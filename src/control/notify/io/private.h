@@ -11,7 +11,7 @@
 struct transfer;
 
 struct delivery {
-    struct notifier *owner;
+    struct notifier *notifier;
     notifier_done_fn *done; /* NULL if no delivery is in progress */
     void *arg;
     uint64_t message;

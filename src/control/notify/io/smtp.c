@@ -26,7 +26,7 @@ static void end_transaction(struct transfer *t, CURLcode code);
 /* Changes the libev events for which the connection is watched. */
 static void watch(struct transfer *t, int events)
 {
-    struct ev_loop *loop = t->delivery->owner->loop;
+    struct ev_loop *loop = t->delivery->notifier->loop;
     ev_io_stop(loop, &t->smtp.io);
     ev_io_set(&t->smtp.io, t->smtp.io.fd, events);
     ev_io_start(loop, &t->smtp.io);
@@ -96,7 +96,7 @@ static void send_message(struct transfer *t)
  * the transaction as failed instead. */
 static void next_recipient(struct transfer *t)
 {
-    const struct config_notify *c = t->delivery->owner->config;
+    const struct config_notify *c = t->delivery->notifier->config;
     struct smtp *s = &t->smtp;
     if (s->next_to < c->n_to) {
         s->step = SMTP_TO;
@@ -118,7 +118,7 @@ static void note_rejection(struct transfer *t)
         return;
     t->rejected |= UINT32_C(1) << recipient;
     buf_printf(&t->rejections, "%s%s (%s)", t->rejections.len > 0 ? ", " : "",
-               t->delivery->owner->config->to[recipient], t->error_reply);
+               t->delivery->notifier->config->to[recipient], t->error_reply);
 }
 
 /* Sends the next command after a reply, or ends the transaction: successfully once the message is accepted, and as
@@ -213,7 +213,7 @@ static void on_timeout(struct ev_loop *loop, ev_timer *timer, int events)
 
 void smtp_stop(struct transfer *t)
 {
-    struct ev_loop *loop = t->delivery->owner->loop;
+    struct ev_loop *loop = t->delivery->notifier->loop;
     ev_io_stop(loop, &t->smtp.io);
     ev_timer_stop(loop, &t->smtp.timeout);
 }
@@ -244,6 +244,6 @@ void smtp_begin(struct transfer *t)
     ev_timer_init(&s->timeout, on_timeout, MAIL_TIMEOUT_S, 0.);
     s->io.data = t;
     s->timeout.data = t;
-    ev_timer_start(t->delivery->owner->loop, &s->timeout);
-    send_command(t, "MAIL FROM", t->delivery->owner->from);
+    ev_timer_start(t->delivery->notifier->loop, &s->timeout);
+    send_command(t, "MAIL FROM", t->delivery->notifier->from);
 }

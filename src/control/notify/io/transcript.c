@@ -99,7 +99,7 @@ static void track_smtp_command(struct transfer *t, const char *line, size_t len)
  * tracks the authentication and error replies. A sent QUIT shuts the sockets down for reading. */
 static void handle_line(struct transfer *t, curl_infotype type, const char *line, size_t len)
 {
-    bool is_mail = t->delivery->owner->config->type == CONFIG_NOTIFY_MAIL;
+    bool is_mail = t->delivery->notifier->config->type == CONFIG_NOTIFY_MAIL;
     switch (type) {
     case CURLINFO_TEXT:
         append_line(t, '*', line, len);
@@ -227,7 +227,7 @@ static void redact_path(struct transfer *t, const char *url)
 
 void transfer_redact(struct transfer *t)
 {
-    const struct config_notify *c = t->delivery->owner->config;
+    const struct config_notify *c = t->delivery->notifier->config;
     if (c->user != NULL && c->password != NULL) {
         char *login = basic_credentials(c->user, c->password);
         redact_string(t, login);

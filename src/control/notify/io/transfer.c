@@ -56,7 +56,7 @@ static bool needs_login(const struct transfer *t)
 static const char *remedy_of(const struct transfer *t, CURLcode code)
 {
     static const char firewall[] = "check that the server listens on this address and that no firewall blocks it";
-    bool is_mail = t->delivery->owner->config->type == CONFIG_NOTIFY_MAIL;
+    bool is_mail = t->delivery->notifier->config->type == CONFIG_NOTIFY_MAIL;
     double connected_s = 0.;
     switch (code) {
     case CURLE_USE_SSL_FAILED:
@@ -108,7 +108,7 @@ static const char *reason_of(const struct transfer *t, CURLcode code)
 static void end_failed(struct transfer *t, CURLcode code)
 {
     char host[CONFIG_HOST_MAX + 1];
-    host_of(t->delivery->owner->config, host);
+    host_of(t->delivery->notifier->config, host);
     bool is_about_mail = t->smtp.step >= SMTP_TO;
     bool is_permanent = is_about_mail && t->error_reply[0] == '5' && !needs_login(t);
     int result = is_permanent ? ERR_BADARG : ERR_IO;
@@ -123,7 +123,7 @@ static void end_failed(struct transfer *t, CURLcode code)
  * and any rejected recipients. */
 static void end_delivered(struct transfer *t)
 {
-    const struct config_notify *c = t->delivery->owner->config;
+    const struct config_notify *c = t->delivery->notifier->config;
     struct buf accepted = {0};
     for (size_t i = 0; i < c->n_to; i++)
         if (!transfer_is_rejected(t, i))
@@ -167,7 +167,7 @@ static void end_webhook(struct transfer *t)
         d->retry_after_s = (uint32_t)MIN(wait_s, RETRY_AFTER_MAX_S);
 
     char host[CONFIG_HOST_MAX + 1];
-    host_of(d->owner->config, host);
+    host_of(d->notifier->config, host);
     long status = 0;
     curl_easy_getinfo(t->easy, CURLINFO_RESPONSE_CODE, &status);
     if (status >= 200 && status < 300) {
@@ -271,9 +271,9 @@ static size_t on_body(char *data, size_t size, size_t n, void *arg)
 static bool set_common(struct transfer *t)
 {
     CURL *e = t->easy;
-    struct tls *trust = t->delivery->owner->trust;
+    struct tls *trust = t->delivery->notifier->trust;
     if (trust == NULL)
-        trust = t->delivery->owner->system;
+        trust = t->delivery->notifier->system;
     if (!curl_loop_set_trust(e, trust))
         return false;
     return curl_easy_setopt(e, CURLOPT_ERRORBUFFER, t->error) == CURLE_OK &&
@@ -319,7 +319,7 @@ static bool uses_implicit_tls(const char *server, const char *host)
  * STARTTLS is optional and the certificate is not verified. Returns false if memory runs out. */
 static bool set_mail(struct transfer *t)
 {
-    const struct config_notify *c = t->delivery->owner->config;
+    const struct config_notify *c = t->delivery->notifier->config;
     char host[CONFIG_HOST_MAX + 1], url[CONFIG_HOST_MAX + 16];
     host_of(c, host);
     snprintf(url, sizeof(url), "%s://%s", uses_implicit_tls(c->server, host) ? "smtps" : "smtp", host);
@@ -370,7 +370,7 @@ static bool add_signature(struct transfer *t, const char *secret)
  * drop duplicates. Returns false if memory runs out. */
 static bool set_url(struct transfer *t)
 {
-    const struct config_notify *c = t->delivery->owner->config;
+    const struct config_notify *c = t->delivery->notifier->config;
     struct buf url = {0};
     buf_puts(&url, c->url);
     if (c->format == CONFIG_FORMAT_MATRIX) {
@@ -395,7 +395,7 @@ static bool add_headers(struct transfer *t)
     for (size_t i = 0; i < ARRAY_LEN(headers); i++)
         if (!add_header(t, headers[i]))
             return false;
-    const char *secret = t->delivery->owner->config->secret;
+    const char *secret = t->delivery->notifier->config->secret;
     if (secret == NULL)
         return true;
     return add_signature(t, secret);
@@ -405,7 +405,7 @@ static bool add_headers(struct transfer *t)
  * memory runs out. */
 static bool set_webhook_login(struct transfer *t)
 {
-    const struct config_notify *c = t->delivery->owner->config;
+    const struct config_notify *c = t->delivery->notifier->config;
     if (c->user != NULL)
         return curl_easy_setopt(t->easy, CURLOPT_USERNAME, c->user) == CURLE_OK &&
                curl_easy_setopt(t->easy, CURLOPT_PASSWORD, c->password) == CURLE_OK;
@@ -427,7 +427,7 @@ static bool set_webhook(struct transfer *t)
         return false;
     const struct buf *body = &t->delivery->body;
     const char *method = NULL; /* POST */
-    if (t->delivery->owner->config->format == CONFIG_FORMAT_MATRIX)
+    if (t->delivery->notifier->config->format == CONFIG_FORMAT_MATRIX)
         method = "PUT";
     /* Redaction searches for the configured path, so libcurl must not normalise it. */
     return curl_easy_setopt(t->easy, CURLOPT_PATH_AS_IS, 1L) == CURLE_OK &&
@@ -442,7 +442,7 @@ static bool set_webhook(struct transfer *t)
 /* Creates the libcurl handles of a transfer, and sets their options. Returns false if memory runs out. */
 static bool set_up(struct transfer *t)
 {
-    const struct notifier *n = t->delivery->owner;
+    const struct notifier *n = t->delivery->notifier;
     bool is_mail = n->config->type == CONFIG_NOTIFY_MAIL;
     t->easy = curl_easy_init();
     if (t->easy == NULL)

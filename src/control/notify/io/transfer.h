@@ -44,7 +44,7 @@ static inline bool transfer_is_rejected(const struct transfer *t, size_t recipie
 
 static inline bool transfer_are_all_rejected(const struct transfer *t) /* False for a webhook. */
 {
-    return t->rejected != 0 && (size_t)__builtin_popcount(t->rejected) == t->delivery->owner->config->n_to;
+    return t->rejected != 0 && (size_t)__builtin_popcount(t->rejected) == t->delivery->notifier->config->n_to;
 }
 
 /* CURLOPT_DEBUGFUNCTION callback that appends protocol data to the transcript; smtp.c calls it too. For mail, it also

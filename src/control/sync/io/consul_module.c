@@ -199,7 +199,7 @@ static void amend(void *arg, const char *service, const struct instance *existin
 static bool nodes_disagree(struct consul_import *m)
 {
     const struct node_list *nodes = m->deps.nodes;
-    for (const struct owner *node = nodes->self->next; node != NULL; node = node->next) {
+    for (const struct node_info *node = nodes->self->next; node != NULL; node = node->next) {
         struct node_report other;
         char name[DIGEST_NAME_MAX];
         (void)nodes->report(nodes, node, &other);
@@ -216,10 +216,10 @@ static bool nodes_disagree(struct consul_import *m)
 }
 
 /* Returns the first live node, by name, that has announced a current listing, or NULL. */
-static const struct owner *first_reader(const struct node_list *nodes)
+static const struct node_info *first_reader(const struct node_list *nodes)
 {
-    const struct owner *first = NULL;
-    for (const struct owner *node = nodes != NULL ? nodes->self : NULL; node != NULL; node = node->next) {
+    const struct node_info *first = NULL;
+    for (const struct node_info *node = nodes != NULL ? nodes->self : NULL; node != NULL; node = node->next) {
         if (!node->is_live || !node->reads_consul)
             continue;
         if (first == NULL || strcmp(node->name, first->name) < 0)
@@ -230,7 +230,7 @@ static const struct owner *first_reader(const struct node_list *nodes)
 
 static bool another_node_reads(const struct consul_import *m)
 {
-    const struct owner *reader = first_reader(m->deps.nodes);
+    const struct node_info *reader = first_reader(m->deps.nodes);
     return reader != NULL && reader != m->deps.nodes->self;
 }
 
@@ -238,7 +238,7 @@ static bool may_write(struct consul_import *m)
 {
     const struct node_list *nodes = m->deps.nodes;
     bool has_registry = m->deps.lifecycle->upgrade == UPGRADE_NONE;
-    const struct owner *reader = first_reader(nodes);
+    const struct node_info *reader = first_reader(nodes);
     bool is_writer = reader != NULL ? reader == nodes->self : m->deps.role->is_leader;
     if (!has_registry || !is_writer || m->deps.role->is_joining)
         return false;

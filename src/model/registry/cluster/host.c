@@ -29,7 +29,7 @@ void registry_set_host(struct registry *r, const char *node, const struct buf *a
     r->addresses = addresses;
     for (struct service *s = registry_each(r, NULL); s != NULL; s = registry_each(r, s)) {
         LIST_FOR_EACH (struct instance, i, &s->ordered, link)
-            if (i->owner == NULL && needs_own_address(i->spec))
+            if (i->remote_owner == NULL && needs_own_address(i->spec))
                 entry_arm(r, entry_of(i), now_ms);
     }
 }

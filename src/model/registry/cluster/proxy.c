@@ -66,11 +66,11 @@ static bool is_renewal(const struct op *op)
 static bool needs_rewrite(const struct op *op)
 {
     const struct entry *e = op->entry;
-    if (e->pub.owner == NULL)
+    if (e->pub.remote_owner == NULL)
         return e->is_delete_in_doubt;
     if (spec_is_bound(e->pub.spec))
         return false;
-    return e->pub.owner == op->unreachable;
+    return e->pub.remote_owner == op->unreachable;
 }
 
 /* Returns whether a renewal that needs a rewrite leaves the instance with its owner, which has a session and runs its
@@ -80,7 +80,7 @@ static bool keeps_owner(const struct op *op, uint64_t now_ms)
 {
     const struct instance *i = &op->entry->pub;
     bool has_checks = spec_is_checked_by_server(i->spec, i->service->policy.check);
-    if (i->owner == NULL || !i->owner->is_live || !has_checks)
+    if (i->remote_owner == NULL || !i->remote_owner->is_live || !has_checks)
         return false;
     if (op->must_take_over || op->cause == OP_REPORT)
         return false;
@@ -126,7 +126,7 @@ static bool is_bound_by_address(const struct instance *i)
     if (attribute_count(i->spec, ATTRIBUTE_NODE) > 0 || !spec_probes_loopback(i->spec, NULL, true))
         return false;
     const char *target = spec_target(i->spec, NULL, address);
-    return strcmp(target, i->owner->host) == 0 && !host_is_loopback(target);
+    return strcmp(target, i->remote_owner->host) == 0 && !host_is_loopback(target);
 }
 
 /* Starts OP_ADOPT or OP_STRAND for an instance whose owner has left. With OP_ADOPT, this node takes over an instance
@@ -135,7 +135,7 @@ static bool is_bound_by_address(const struct instance *i)
 static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     const struct entry *e = op->entry;
-    if (r->is_paused || !entry_is_registered(e) || e->pub.owner != op->unreachable) {
+    if (r->is_paused || !entry_is_registered(e) || e->pub.remote_owner != op->unreachable) {
         op_free(r, op); /* This node is paused, or the instance was already adopted or removed. */
         return 0;
     }
@@ -143,7 +143,7 @@ static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effe
     if (op->cause == OP_ADOPT && !is_bound)
         return put_rewrite(r, op, now_ms, out);
     const struct verdict v = instance_own_verdict(&e->pub);
-    bool must_fail = e->pub.owner->is_down && (v.state < STATE_CRITICAL || finding_is_notable(v.finding));
+    bool must_fail = e->pub.remote_owner->is_down && (v.state < STATE_CRITICAL || finding_is_notable(v.finding));
     if (op->cause == OP_ADOPT && !must_fail) {
         op_free(r, op);
         return 0;
@@ -157,7 +157,7 @@ static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effe
 /* The owner's queue keeps reports in order. At another node, a newer one can overtake them. */
 static bool has_waited_too_long(const struct op *op, uint64_t now_ms)
 {
-    bool may_be_overtaken = op->cause == OP_REPORT && op->entry->pub.owner != NULL;
+    bool may_be_overtaken = op->cause == OP_REPORT && op->entry->pub.remote_owner != NULL;
     return now_ms - op->since_ms > (may_be_overtaken ? REPORT_WAIT_MS : WAIT_MS);
 }
 
@@ -193,7 +193,7 @@ static int start_paused(struct registry *r, struct op *op, uint64_t now_ms, stru
     if (op->cause != OP_REPORT || !entry_is_registered(e))
         return reject(r, op, ERR_UNAVAILABLE, paused_message, out);
     bool is_first_attempt = !op->is_proxied && op->n_tries == 0;
-    if (e->pub.owner != NULL && is_first_attempt && !has_waited_too_long(op, now_ms)) {
+    if (e->pub.remote_owner != NULL && is_first_attempt && !has_waited_too_long(op, now_ms)) {
         op_persist(r, op, STORE_PROXY, out);
         return 0;
     }
@@ -216,7 +216,7 @@ int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct ef
     if (op->request != 0 && has_waited_too_long(op, now_ms))
         return reject(r, op, ERR_UNAVAILABLE,
                       "earlier requests for this instance are still waiting for the store; try again", out);
-    bool is_owned_here = entry_is_registered(e) && e->pub.owner == NULL;
+    bool is_owned_here = entry_is_registered(e) && e->pub.remote_owner == NULL;
     if (op->is_proxied && !is_owned_here)
         return reject(r, op, ERR_MOVED, "this node does not own the lease", out);
     if (needs_sync(op)) {
@@ -257,7 +257,7 @@ static bool handle_owner_reply(struct registry *r, struct op *op, const struct s
                                struct effects *out)
 {
     if (update->kind != UPDATE_DONE) {
-        op->unreachable = op->entry->pub.owner;
+        op->unreachable = op->entry->pub.remote_owner;
         op->must_take_over = update->code == ERR_MOVED;
         return true;
     }
@@ -338,7 +338,7 @@ static bool commit_put(struct registry *r, struct op *op, const struct store_upd
                        struct effects *out)
 {
     struct entry *e = op->entry;
-    const struct owner *previous = e->pub.owner;
+    const struct node_info *previous = e->pub.remote_owner;
     struct instance_spec *old_spec = e->pub.spec; /* It stays alive until the next step. */
     bool is_takeover = previous != NULL;
     struct verdict old = op->verdict;
@@ -346,10 +346,10 @@ static bool commit_put(struct registry *r, struct op *op, const struct store_upd
         old = instance_own_verdict(&e->pub); /* op->verdict includes the new checks. */
     bool was_stand_in = is_takeover && instance_n_checks(&e->pub) > 0;
     bool must_restart = op->cause == OP_REPORT || r->is_paused;
-    entry_set_owner(e, NULL);
+    entry_set_remote_owner(e, NULL);
     apply_committed(r, op, update, must_restart, now_ms, out);
-    if (update->owner != NULL)
-        entry_hand_over(e, update->owner);
+    if (update->remote_owner != NULL)
+        entry_hand_over(e, update->remote_owner);
     else if (is_takeover)
         take_over_checks(e, old_spec, old, was_stand_in, now_ms);
     if (is_takeover && op->cause == OP_ADOPT) {

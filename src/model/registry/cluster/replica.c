@@ -78,7 +78,7 @@ static void start_local_lease(struct registry *r, const struct replica_update *c
     struct verdict v = verdict_of(rec->state, rec->finding);
     e->pub.deadline_ms = lease_end(r, e, now_ms);
     overdue_restore(e, v, now_ms);
-    bool is_newly_owned = e->pub.owner != NULL || e->pub.state == STATE_NONE;
+    bool is_newly_owned = e->pub.remote_owner != NULL || e->pub.state == STATE_NONE;
     if (!is_newly_owned || has_failed_with_node(rec))
         return;
     if (rec->has_failed_since)
@@ -94,9 +94,9 @@ static void start_local_lease(struct registry *r, const struct replica_update *c
 static void change_owner(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
-    if (c->rec->owner != NULL) {
+    if (c->rec->remote_owner != NULL) {
         if (!c->keeps_results)
-            entry_hand_over(e, c->rec->owner);
+            entry_hand_over(e, c->rec->remote_owner);
     } else if (c->starts_lease) {
         start_local_lease(r, c, now_ms);
     } else if (has_failed_with_node(c->rec) && instance_n_checks(&e->pub) > 0) {
@@ -105,7 +105,7 @@ static void change_owner(struct registry *r, const struct replica_update *c, uin
         check_tags_restore(e->pub.checks, "");
         e->pub.checks->epoch = ++r->next_epoch;
     }
-    entry_set_owner(e, c->rec->owner);
+    entry_set_remote_owner(e, c->rec->remote_owner);
 }
 
 /* Gives the instance the verdict on this node only, without a write. If the stored one differs, that is kept too. */
@@ -123,7 +123,7 @@ static void set_overlay(struct registry *r, struct entry *e, struct verdict v)
 static bool may_be_renewal(const struct replica_update *c)
 {
     const struct instance *i = &c->entry->pub;
-    return i->owner == NULL && !c->starts_lease && c->rec->state != STATE_LOST;
+    return i->remote_owner == NULL && !c->starts_lease && c->rec->state != STATE_LOST;
 }
 
 /* Applies a replicated record that has a spec: registers or updates the instance with its owner and state, and reports
@@ -247,8 +247,8 @@ static bool outlasts_write(const struct registry *r, const struct instance *i, c
     if (instance_n_checks(i) == 0 || !follows_checks || has_failed_with_node(rec))
         return false;
     bool is_repeated = verdict_equal(verdict_of(rec->state, rec->finding), instance_stored_verdict(i));
-    if (i->owner == NULL)
-        return rec->owner == NULL && is_repeated;
+    if (i->remote_owner == NULL)
+        return rec->remote_owner == NULL && is_repeated;
     if (is_repeated)
         return true;
     bool was_missed = r->is_paused && !rec->is_from_feed;
@@ -267,8 +267,8 @@ static int update_prepare(struct registry *r, struct entry *e, const struct stor
     out->keeps_results = out->kind == CHANGE_STATE && outlasts_write(r, i, rec);
     bool is_new_spec = out->kind == CHANGE_REGISTERED || out->kind == CHANGE_REPLACED;
     bool is_revived = i->state == STATE_LOST && rec->state != STATE_LOST;
-    bool needs_lease = is_new_spec || is_revived || i->owner != NULL;
-    out->starts_lease = rec->owner == NULL && needs_lease;
+    bool needs_lease = is_new_spec || is_revived || i->remote_owner != NULL;
+    out->starts_lease = rec->remote_owner == NULL && needs_lease;
     int rc = hosts_prepare(r, rec->spec);
     if (rc != 0 || !out->starts_lease)
         return rc;
@@ -290,7 +290,7 @@ static struct op *cancel_conflicting_write(struct registry *r, struct entry *e)
 static bool is_known(const struct entry *e, const struct store_record *rec)
 {
     uint64_t revision = e->pub.revision;
-    return rec->revision < revision || (rec->revision == revision && rec->owner == e->pub.owner);
+    return rec->revision < revision || (rec->revision == revision && rec->remote_owner == e->pub.remote_owner);
 }
 
 /* Reserves the effects of a replicated write, of the local requests that it may restart, and of reconciling the entry.
@@ -359,7 +359,7 @@ static int handle_orphaned(struct registry *r, const struct store_record *rec, e
     int rc = effects_reserve(out, 2 * START_EFFECTS, 1);
     if (rc != 0 || e == NULL || !entry_is_registered(e))
         return rc;
-    if (e->pub.owner == NULL) { /* This node owns the instance, but the store has lost it. Write it again. */
+    if (e->pub.remote_owner == NULL) { /* This node owns the instance, but the store has lost it. Write it again. */
         e->pub.revision = 0;
         e->is_unsaved = true;
         entry_reconcile(r, e, NULL, now_ms, out);
@@ -368,7 +368,7 @@ static int handle_orphaned(struct registry *r, const struct store_record *rec, e
     rc = op_new(cause, e, NULL, &op);
     if (rc != 0)
         return rc;
-    op->unreachable = e->pub.owner;
+    op->unreachable = e->pub.remote_owner;
     rc = op_submit(r, op, now_ms, out);
     if (rc != 0)
         op_free(r, op);
@@ -385,10 +385,11 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
         return rc;
     enum instance_state old = i->state;
     enum finding old_finding = i->finding;
-    if (finding_rules[old_finding].is_from_silent_client && ev->u.overlay.finding == FINDING_NONE && i->owner == NULL)
+    if (finding_rules[old_finding].is_from_silent_client && ev->u.overlay.finding == FINDING_NONE &&
+        i->remote_owner == NULL)
         (void)overdue_restart(entry_of(i), now_ms);
     set_overlay(r, entry_of(i), ev->u.overlay);
-    if (i->owner == NULL) { /* What the overlay has learned about the client outlasts the outage. */
+    if (i->remote_owner == NULL) { /* What the overlay has learned about the client outlasts the outage. */
         overdue_restore(entry_of(i), ev->u.overlay, now_ms);
         entry_arm(r, entry_of(i), now_ms);
     }
@@ -400,16 +401,16 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
  * Does nothing if neither the instance nor its service has a check. Returns 0 or ERR_NOMEM. */
 static int start_stand_in(struct registry *r, struct entry *e, uint64_t now_ms)
 {
-    struct instance_spec *check_owner = e->pub.spec;
+    struct instance_spec *check_source = e->pub.spec;
     struct instance_checks *checks;
-    if (check_owner->n_checks == 0)
-        check_owner = service_of(e)->check_owner;
-    if (check_owner == NULL)
+    if (check_source->n_checks == 0)
+        check_source = service_of(e)->check_source;
+    if (check_source == NULL)
         return 0;
-    int rc = checks_alloc(check_owner, &checks);
+    int rc = checks_alloc(check_source, &checks);
     if (rc != 0)
         return rc;
-    checks_attach(checks, check_owner, ++r->next_epoch);
+    checks_attach(checks, check_source, ++r->next_epoch);
     for (size_t k = 0; k < checks->n; k++)
         check_begin(&checks->states[k], &checks->specs[k], now_ms);
     checks_restore(checks, instance_own_verdict(&e->pub));
@@ -423,7 +424,7 @@ int stand_in_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
 {
     struct instance *i = registry_find(r, ev->service, ev->id);
     int rc = effects_reserve(out, 1, 0);
-    if (rc != 0 || i == NULL || i->owner == NULL)
+    if (rc != 0 || i == NULL || i->remote_owner == NULL)
         return rc;
     if (!ev->u.stand_in.is_on)
         checks_clear(i->checks);

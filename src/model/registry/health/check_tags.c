@@ -93,7 +93,7 @@ void registry_set_tag_lender(struct registry *r, registry_lend_fn *fn, void *arg
     r->lend_arg = arg;
     for (struct service *s = registry_each(r, NULL); s != NULL; s = registry_each(r, s))
         LIST_FOR_EACH (struct instance, i, &s->ordered, link)
-            if (i->owner == NULL && check_tags_are_outdated(entry_of(i), now_ms))
+            if (i->remote_owner == NULL && check_tags_are_outdated(entry_of(i), now_ms))
                 entry_arm(r, entry_of(i), now_ms);
 }
 
@@ -162,7 +162,7 @@ static void contest_tag(struct registry *r, const struct entry *gainer, const ch
 {
     char text[CHECK_SPEC_TEXT_MAX];
     LIST_FOR_EACH (struct instance, i, &gainer->pub.service->ordered, link) {
-        if (i == &gainer->pub || i->owner != NULL)
+        if (i == &gainer->pub || i->remote_owner != NULL)
             continue;
         for (size_t k = 0; k < instance_n_checks(i); k++) {
             const struct check_spec *check = &i->checks->specs[k];

@@ -29,11 +29,11 @@ int checks_alloc(const struct instance_spec *d, struct instance_checks **out)
     return 0;
 }
 
-void checks_attach(struct instance_checks *checks, struct instance_spec *owner, uint32_t epoch)
+void checks_attach(struct instance_checks *checks, struct instance_spec *source, uint32_t epoch)
 {
-    checks->owner = spec_ref(owner);
-    checks->specs = owner->more->checks;
-    checks->n = owner->n_checks;
+    checks->source = spec_ref(source);
+    checks->specs = source->more->checks;
+    checks->n = source->n_checks;
     checks->epoch = epoch;
 }
 
@@ -49,8 +49,8 @@ void checks_clear(struct instance_checks *checks)
     checks->renew_by_ms = 0;
     checks->is_overdue = checks->is_suspected = false;
     checks->renewed_ms = checks->replied_ms = checks->supported_ms = checks->blind_ms = checks->named_ms = 0;
-    spec_unref(checks->owner);
-    checks->owner = NULL;
+    spec_unref(checks->source);
+    checks->source = NULL;
     checks->specs = NULL;
 }
 
@@ -78,9 +78,9 @@ void checks_replace(struct entry *e, struct instance_checks *checks)
     e->pub.service->check_changes++;
 }
 
-bool check_is_port_probe(const struct instance_spec *owner, size_t k)
+bool check_is_port_probe(const struct instance_spec *source, size_t k)
 {
-    return k + 1 == owner->n_checks && spec_has_port_probe(owner) && !spec_is_from_consul(owner);
+    return k + 1 == source->n_checks && spec_has_port_probe(source) && !spec_is_from_consul(source);
 }
 
 enum check_status check_status_of(struct verdict v, const struct check_spec *spec)
@@ -97,7 +97,7 @@ enum check_status check_status_of(struct verdict v, const struct check_spec *spe
 void checks_restore(struct instance_checks *checks, struct verdict v)
 {
     for (size_t i = 0; checks != NULL && i < checks->n; i++) {
-        if (checks->states[i].is_external || checks->specs[i].has_tag || check_is_port_probe(checks->owner, i))
+        if (checks->states[i].is_external || checks->specs[i].has_tag || check_is_port_probe(checks->source, i))
             continue;
         checks->states[i].status = check_status_of(v, &checks->specs[i]);
         checks->states[i].is_assumed = false;
@@ -108,8 +108,8 @@ void checks_restore(struct instance_checks *checks, struct verdict v)
 
 struct verdict entry_health(const struct entry *e, uint64_t now_ms)
 {
-    if (e->pub.owner != NULL) {
-        if (e->pub.owner->is_down)
+    if (e->pub.remote_owner != NULL) {
+        if (e->pub.remote_owner->is_down)
             return plain_verdict(STATE_CRITICAL);
         if (spec_has_health_check(e->pub.spec, e->pub.service->policy.check))
             return plain_verdict(STATE_STARTING); /* The owner runs the checks and will report the actual state. */

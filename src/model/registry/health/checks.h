@@ -8,9 +8,9 @@
 void check_begin(struct check_state *c, const struct check_spec *spec, uint64_t now_ms);
 /* Allocates empty state for the checks of `d`, or for the service's default check. Returns 0 or ERR_NOMEM. */
 int checks_alloc(const struct instance_spec *d, struct instance_checks **out) MUST_CHECK;
-/* Points `checks` to the check specs in `owner`, and takes a reference to `owner`. `epoch` is the generation number
+/* Points `checks` to the check specs in `source`, and takes a reference to `source`. `epoch` is the generation number
  * that a probe result must have to be accepted. */
-void checks_attach(struct instance_checks *checks, struct instance_spec *owner, uint32_t epoch);
+void checks_attach(struct instance_checks *checks, struct instance_spec *source, uint32_t epoch);
 /* Gives `checks` to the entry, frees its old checks, and counts a check change of the service. The probe schedule, the
  * flap suppression state and the takeover cooldown carry over. */
 void checks_replace(struct entry *e, struct instance_checks *checks);
@@ -20,7 +20,7 @@ void checks_clear(struct instance_checks *checks);
 void checks_free(struct instance_checks *checks); /* Accepts NULL. */
 /* Returns whether check `k` of the spec is the probe that the server has added for a silent client. It is evidence for
  * the grade, but no health check. */
-bool check_is_port_probe(const struct instance_spec *owner, size_t k);
+bool check_is_port_probe(const struct instance_spec *source, size_t k);
 /* Returns the status that the verdict implies for a health check: CHECK_NONE unless the state is passing, warning or
  * critical. */
 enum check_status check_status_of(struct verdict v, const struct check_spec *spec);

@@ -41,17 +41,17 @@ static void merge(struct observation *all, struct observation one)
     all->failing_ms = MAX(all->failing_ms, one.failing_ms);
 }
 
-void evidence_add_check(struct evidence *ev, const struct instance_spec *owner, size_t k, const struct check_state *c,
+void evidence_add_check(struct evidence *ev, const struct instance_spec *source, size_t k, const struct check_state *c,
                         uint64_t now_ms)
 {
-    const struct check_spec *spec = &owner->more->checks[k];
+    const struct check_spec *spec = &source->more->checks[k];
     if (spec->has_tag)
         return;
     const struct observation o = observe(spec, c, now_ms);
     ev->has_warning |= c->status == CHECK_WARNING;
     if (spec->is_delegated)
         merge(&ev->reported, o);
-    else if (!check_is_port_probe(owner, k))
+    else if (!check_is_port_probe(source, k))
         merge(&ev->probed, o);
     else if (c->kind != FAILURE_ERROR) /* Otherwise the server may not probe the address. */
         ev->port = o;
@@ -64,14 +64,14 @@ struct evidence evidence_collect(const struct instance *i, uint64_t now_ms)
     for (size_t k = 0; k < instance_n_checks(i); k++) {
         struct check_state c = i->checks->states[k];
         /* Nobody has planned for this node to probe such an instance, so a firewall may always have been in the way. */
-        bool is_unplanned = (is_imported || i->owner != NULL) && i->checks->specs[k].type != CHECK_TTL;
+        bool is_unplanned = (is_imported || i->remote_owner != NULL) && i->checks->specs[k].type != CHECK_TTL;
         if (is_unplanned && !c.has_succeeded && c.fall > 0) {
             c.kind = FAILURE_TIMEOUT;
             c.timeout = TIMEOUT_NONE;
             if (c.is_unconfirmed)
                 ev.sighted_ms = 0;
         }
-        evidence_add_check(&ev, i->checks->owner, k, &c, now_ms);
+        evidence_add_check(&ev, i->checks->source, k, &c, now_ms);
     }
     if (is_imported) /* No client could bring it back, and whatever has cut off Consul may affect the probes. */
         ev.sighted_ms = 0;
@@ -102,10 +102,10 @@ static struct evidence infer_evidence(const struct instance *i, uint64_t now_ms)
 
 struct evidence instance_evidence(const struct instance *i, uint64_t now_ms)
 {
-    if (i->owner != NULL && instance_n_checks(i) == 0)
+    if (i->remote_owner != NULL && instance_n_checks(i) == 0)
         return infer_evidence(i, now_ms);
     struct evidence ev = evidence_collect(i, now_ms);
-    for (size_t k = 0; i->owner == NULL && k < instance_n_checks(i); k++) /* No timer runs during a pause. */
+    for (size_t k = 0; i->remote_owner == NULL && k < instance_n_checks(i); k++) /* No timer runs during a pause. */
         if (!i->checks->specs[k].has_tag && i->checks->states[k].expiry_ms <= now_ms)
             merge(&ev.probed, (struct observation){SIGN_ERROR, FAILING_FINAL});
     return ev;

@@ -6,8 +6,8 @@
 
 /* Returns the evidence of an instance without checks, whose client has just renewed. */
 struct evidence evidence_begin(const struct instance *i, uint64_t now_ms);
-/* Adds the state `c` of check `k` of the spec `owner`. */
-void evidence_add_check(struct evidence *ev, const struct instance_spec *owner, size_t k, const struct check_state *c,
+/* Adds the state `c` of check `k` of the spec `source`. */
+void evidence_add_check(struct evidence *ev, const struct instance_spec *source, size_t k, const struct check_state *c,
                         uint64_t now_ms);
 /* Returns the evidence of the checks that this node runs, and of a silent client. */
 struct evidence evidence_collect(const struct instance *i, uint64_t now_ms);

@@ -37,7 +37,7 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
     char label[CHECK_LABEL_MAX], text[CHECK_OUTPUT_MAX];
     int worst = find_worst(checks);
     out[0] = '\0';
-    bool is_probed = checks != NULL && checks->owner != NULL && spec_is_checked_by_server(checks->owner, NULL);
+    bool is_probed = checks != NULL && checks->source != NULL && spec_is_checked_by_server(checks->source, NULL);
     bool has_timed_out = checks != NULL && checks->is_overdue && checks->renew_timeout_ms != 0;
     if (has_timed_out && !is_probed && !is_telling(checks, worst)) {
         snprintf(out, CHECKS_REASON_MAX, "no renewal for %us", checks->renew_timeout_ms / 1000);
@@ -60,22 +60,22 @@ char *checks_reason(const struct instance_checks *checks, char out[CHECKS_REASON
 char *change_health_reason(const struct registry_change *change, char out[CHECKS_REASON_MAX])
 {
     const struct instance *i = change->instance;
-    bool has_only_remote_checks = i->owner != NULL && instance_n_checks(i) == 0;
+    bool has_only_remote_checks = i->remote_owner != NULL && instance_n_checks(i) == 0;
     bool has_remote_finding = has_only_remote_checks && finding_is_notable(i->finding) && !spec_is_bound(i->spec);
     bool is_from_overlay = i->overlaid == STATE_CRITICAL || finding_rules[i->finding].is_from_silent_client;
     bool is_unexplained = is_from_overlay && !instance_is_overdue(i) && !is_critical(i->checks, find_worst(i->checks));
     if (change->reason != NULL)
         snprintf(out, CHECKS_REASON_MAX, "%s", change->reason);
-    else if (i->owner != NULL && i->owner->is_down)
+    else if (i->remote_owner != NULL && i->remote_owner->is_down)
         snprintf(out, CHECKS_REASON_MAX, NODE_DOWN_REASON);
     else if (instance_has_lost_address(i, i->spec))
         snprintf(out, CHECKS_REASON_MAX, LOST_ADDRESS_REASON);
     else if (i->finding == FINDING_SUSPECTED || has_remote_finding)
         snprintf(out, CHECKS_REASON_MAX, "%s", finding_rules[i->finding].text);
-    else if (has_only_remote_checks && i->owner->unreachable_ms != 0)
-        snprintf(out, CHECKS_REASON_MAX, "node %.100s is unreachable", i->owner->name);
+    else if (has_only_remote_checks && i->remote_owner->unreachable_ms != 0)
+        snprintf(out, CHECKS_REASON_MAX, "node %.100s is unreachable", i->remote_owner->name);
     else if (has_only_remote_checks)
-        snprintf(out, CHECKS_REASON_MAX, "reported by node %.100s", i->owner->name);
+        snprintf(out, CHECKS_REASON_MAX, "reported by node %.100s", i->remote_owner->name);
     else if (is_unexplained || i->finding == FINDING_GONE) /* The checks may pass, in the latter case at a stranger. */
         snprintf(out, CHECKS_REASON_MAX, "%s", finding_rules[i->finding].text);
     else

@@ -61,7 +61,7 @@ static void extend_ttl_checks(struct registry *r, struct entry *e)
 void entry_extend_after_pause(struct registry *r, struct entry *e, struct effects *out)
 {
     uint64_t old_ms = e->pub.deadline_ms;
-    if (r->resumed_ms == 0 || !entry_is_registered(e) || e->pub.owner != NULL)
+    if (r->resumed_ms == 0 || !entry_is_registered(e) || e->pub.remote_owner != NULL)
         return;
     uint64_t earliest_ms = r->resumed_ms + remainder_after_pause_ms(e->pub.spec->lease_ms) + lease_slack(r, e);
     if (old_ms < earliest_ms) {

@@ -75,7 +75,7 @@ void overdue_restore(struct entry *e, struct verdict v, uint64_t now_ms)
         silent_note_reply(&e->pub, now_ms);
 }
 
-void overdue_adopt(struct entry *e, const struct owner *previous)
+void overdue_adopt(struct entry *e, const struct node_info *previous)
 {
     char address[ADDRESS_TEXT_MAX];
     struct instance_checks *c = e->pub.checks;

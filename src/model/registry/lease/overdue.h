@@ -22,7 +22,7 @@ void overdue_restore(struct entry *e, struct verdict v, uint64_t now_ms);
 /* Adjusts a running RENEW_TIMEOUT after this node has taken the instance over from `previous`. If that node's host is
  * reachable, the countdown stops until the next renewal. If it is not, and the instance is on that host, the time for
  * which it has been unreachable is deducted. */
-void overdue_adopt(struct entry *e, const struct owner *previous);
+void overdue_adopt(struct entry *e, const struct node_info *previous);
 /* Makes a running RENEW_TIMEOUT last for at least its full duration from `resumed_ms`, the end of this node's pause. */
 void overdue_extend(struct entry *e, uint64_t resumed_ms);
 /* Returns when the instance's RENEW_TIMEOUT ends, or UINT64_MAX if it is not counting down. */

@@ -104,7 +104,7 @@ int silent_unmark(const struct entry *e, struct instance_spec **out)
 
 uint64_t silent_limit_ms(const struct instance *i)
 {
-    bool is_own_and_kept = i->owner == NULL && spec_has_keeper(i->spec);
+    bool is_own_and_kept = i->remote_owner == NULL && spec_has_keeper(i->spec);
     if (!is_own_and_kept || !i->is_silent || i->checks == NULL)
         return UINT64_MAX;
     return unrenewed_at_ms(i, i->checks->renewed_ms, i->spec->lease_ms, SILENT_PERCENT);
@@ -113,7 +113,7 @@ uint64_t silent_limit_ms(const struct instance *i)
 void suspicion_event(struct registry *r, const struct event *ev, uint64_t now_ms)
 {
     struct instance *i = registry_find(r, ev->service, ev->id);
-    if (i == NULL || i->owner != NULL || i->checks == NULL)
+    if (i == NULL || i->remote_owner != NULL || i->checks == NULL)
         return;
     i->checks->is_suspected = ev->u.is_suspected;
     entry_arm(r, entry_of(i), now_ms);
@@ -181,7 +181,7 @@ void silent_add_evidence(const struct instance *i, uint64_t now_ms, struct evide
     ev->is_unanswered = is_unanswered(i);
     if (i->checks->replied_ms != 0)
         ev->replying_ms = (uint32_t)MIN(now_ms - i->checks->replied_ms, UINT32_MAX);
-    if (!spec_has_keeper(i->spec) || i->owner != NULL)
+    if (!spec_has_keeper(i->spec) || i->remote_owner != NULL)
         return;
     ev->is_claimed = hosts_have_rival_claim(service_of(e)->registry, i->spec, silent_renewed_ms(e));
     if (!i->is_silent && strcmp(choose_evidence(i), SILENT_PROBED) == 0) /* The write that adds the probe is late. */
@@ -218,7 +218,7 @@ void silent_review(const struct registry *r, struct entry *e, uint64_t now_ms)
 {
     struct instance *i = &e->pub;
     struct instance_checks *c = i->checks;
-    if (i->owner != NULL || i->state == STATE_LOST)
+    if (i->remote_owner != NULL || i->state == STATE_LOST)
         return;
     bool is_unstored = !i->is_silent && is_silent_in_overlay(i);
     if (!i->is_silent && !is_unstored)

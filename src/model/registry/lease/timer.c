@@ -20,7 +20,7 @@ uint64_t instance_state_end_ms(const struct instance *i)
 {
     if (i->state == STATE_LOST)
         return instance_end_ms(i);
-    bool has_local_checks = i->checks != NULL && i->owner == NULL;
+    bool has_local_checks = i->checks != NULL && i->remote_owner == NULL;
     if (i->state == STATE_SUPPRESSED && has_local_checks)
         return i->checks->suppressed_until_ms;
     return UINT64_MAX;
@@ -74,7 +74,7 @@ static uint64_t due_ms(const struct entry *e, uint64_t now_ms)
 
 uint64_t entry_due_ms(const struct entry *e, uint64_t now_ms)
 {
-    if (e->pending != NULL || e->pub.owner != NULL)
+    if (e->pending != NULL || e->pub.remote_owner != NULL)
         return UINT64_MAX;
     uint64_t due = due_ms(e, now_ms);
     if (due <= now_ms && entry_is_registered(e) && quota_paces_health(e))

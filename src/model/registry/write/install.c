@@ -20,65 +20,65 @@
 
 /* Returns the spec that holds the checks of an instance with `spec`: `spec` itself, or else the block of the service's
  * default check, which may be NULL. */
-static struct instance_spec *check_owner_for(const struct entry *e, struct instance_spec *spec)
+static struct instance_spec *check_source_for(const struct entry *e, struct instance_spec *spec)
 {
     if (spec->n_checks > 0)
         return spec;
-    return service_of(e)->check_owner;
+    return service_of(e)->check_source;
 }
 
 /* Returns whether check `k` of the spec has the same text as one of the checks before it. */
-static bool repeats_earlier_check(const struct instance_spec *check_owner, size_t k)
+static bool repeats_earlier_check(const struct instance_spec *check_source, size_t k)
 {
     for (size_t i = 0; i < k; i++)
-        if (strcmp(check_owner->more->checks[i].text, check_owner->more->checks[k].text) == 0)
+        if (strcmp(check_source->more->checks[i].text, check_source->more->checks[k].text) == 0)
             return true;
     return false;
 }
 
-/* Returns the index of the check in `old_owner`, which may be NULL, that check `k` of `check_owner` continues, or -1.
+/* Returns the index of the check in `old_source`, which may be NULL, that check `k` of `check_source` continues, or -1.
  * Checks are matched by CheckID if both have one. Otherwise the first check with the same text matches. */
-static int previous_check(const struct instance_spec *old_owner, const struct instance_spec *check_owner, size_t k)
+static int previous_check(const struct instance_spec *old_source, const struct instance_spec *check_source, size_t k)
 {
-    if (old_owner == NULL)
+    if (old_source == NULL)
         return -1;
     char new_buffer[CHECK_ID_SIZE], old_buffer[CHECK_ID_SIZE];
-    const char *new_id = spec_check_id(check_owner, k, new_buffer);
-    bool may_match_by_text = !repeats_earlier_check(check_owner, k);
-    for (uint16_t i = 0; i < old_owner->n_checks; i++) {
+    const char *new_id = spec_check_id(check_source, k, new_buffer);
+    bool may_match_by_text = !repeats_earlier_check(check_source, k);
+    for (uint16_t i = 0; i < old_source->n_checks; i++) {
         const char *old_id = NULL;
         if (new_id != NULL)
-            old_id = spec_check_id(old_owner, i, old_buffer);
+            old_id = spec_check_id(old_source, i, old_buffer);
         bool is_match;
         if (old_id != NULL)
             is_match = strcmp(old_id, new_id) == 0;
         else
             is_match =
-                may_match_by_text && strcmp(old_owner->more->checks[i].text, check_owner->more->checks[k].text) == 0;
+                may_match_by_text && strcmp(old_source->more->checks[i].text, check_source->more->checks[k].text) == 0;
         if (is_match)
             return i;
     }
     return -1;
 }
 
-/* Computes the state with which check `k` of the spec `check_owner` starts: the result that the registration states for
- * an external check, the state of the check that it continues, or else a new state. Returns the continued check, which
- * still owns out->output, or NULL. */
-static struct check_state *inherit_check(const struct entry *e, const struct instance_spec *check_owner, size_t k,
+/* Computes the state with which check `k` of the spec `check_source` starts: the result that the registration states
+ * for an external check, the state of the check that it continues, or else a new state. Returns the continued check,
+ * which still owns out->output, or NULL. */
+static struct check_state *inherit_check(const struct entry *e, const struct instance_spec *check_source, size_t k,
                                          uint64_t now_ms, struct check_state *out)
 {
-    const struct check_spec *spec = &check_owner->more->checks[k];
-    enum check_status result = spec_external_status(check_owner, k);
+    const struct check_spec *spec = &check_source->more->checks[k];
+    enum check_status result = spec_external_status(check_source, k);
     if (result != CHECK_NONE) {
         *out = (struct check_state){.status = result, .is_external = true, .since_ms = now_ms, .expiry_ms = UINT64_MAX};
         return NULL;
     }
     check_begin(out, spec, now_ms);
-    if (k + 1 == check_owner->n_checks && spec_has_port_probe(check_owner) && spec_is_from_consul(check_owner))
+    if (k + 1 == check_source->n_checks && spec_has_port_probe(check_source) && spec_is_from_consul(check_source))
         out->status = CHECK_PASSING; /* The instance is healthy until that probe says otherwise. */
     if (instance_n_checks(&e->pub) == 0)
         return NULL;
-    int i = previous_check(e->pub.checks->owner, check_owner, k);
+    int i = previous_check(e->pub.checks->source, check_source, k);
     if (i < 0 || e->pub.checks->states[i].is_external)
         return NULL;
     uint64_t new_expiry_ms = out->expiry_ms;
@@ -93,7 +93,7 @@ static bool is_new_check(const struct entry *e, struct instance_spec *old_spec, 
 {
     if (spec_same_checks(old_spec, spec))
         return false;
-    return previous_check(check_owner_for(e, old_spec), check_owner_for(e, spec), k) < 0;
+    return previous_check(check_source_for(e, old_spec), check_source_for(e, spec), k) < 0;
 }
 
 /* Returns the status with which check `k` of `spec` starts if another node has run the checks of `old_spec`. Only the
@@ -101,7 +101,7 @@ static bool is_new_check(const struct entry *e, struct instance_spec *old_spec, 
 static enum check_status inherited_remote_status(const struct entry *e, struct instance_spec *old_spec,
                                                  struct verdict old, struct instance_spec *spec, size_t k)
 {
-    const struct check_spec *check = &check_owner_for(e, spec)->more->checks[k];
+    const struct check_spec *check = &check_source_for(e, spec)->more->checks[k];
     if (spec_same_checks(old_spec, spec))
         return check_status_of(old, check);
     if (is_new_check(e, old_spec, spec, k))
@@ -115,7 +115,7 @@ void entry_inherit_remote_checks(struct entry *e, struct instance_spec *old_spec
 {
     struct instance_checks *checks = e->pub.checks;
     for (size_t k = 0; k < instance_n_checks(&e->pub); k++) {
-        if (checks->states[k].is_external || checks->specs[k].has_tag || check_is_port_probe(checks->owner, k))
+        if (checks->states[k].is_external || checks->specs[k].has_tag || check_is_port_probe(checks->source, k))
             continue;
         checks->states[k].status = inherited_remote_status(e, old_spec, old, e->pub.spec, k);
         if (!is_new_check(e, old_spec, e->pub.spec, k))
@@ -127,16 +127,16 @@ struct verdict entry_verdict_with(const struct entry *e, struct instance_spec *s
 {
     if (instance_has_lost_address(&e->pub, spec))
         return plain_verdict(STATE_CRITICAL);
-    const struct instance_spec *check_owner = check_owner_for(e, spec);
-    if (check_owner == NULL)
+    const struct instance_spec *check_source = check_source_for(e, spec);
+    if (check_source == NULL)
         return plain_verdict(STATE_PASSING);
     struct evidence ev = evidence_begin(&e->pub, now_ms);
-    for (size_t i = 0; i < check_owner->n_checks; i++) {
+    for (size_t i = 0; i < check_source->n_checks; i++) {
         struct check_state c;
-        (void)inherit_check(e, check_owner, i, now_ms, &c);
-        if (e->pub.owner != NULL && !c.is_external)
+        (void)inherit_check(e, check_source, i, now_ms, &c);
+        if (e->pub.remote_owner != NULL && !c.is_external)
             c.status = inherited_remote_status(e, e->pub.spec, instance_own_verdict(&e->pub), spec, i);
-        evidence_add_check(&ev, check_owner, i, &c, now_ms);
+        evidence_add_check(&ev, check_source, i, &c, now_ms);
     }
     const struct verdict v = evidence_verdict(&ev);
     if (v.state != STATE_STARTING && entry_is_suppressed(e, now_ms))
@@ -147,35 +147,35 @@ struct verdict entry_verdict_with(const struct entry *e, struct instance_spec *s
 char *entry_check_tags_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms,
                             char out[CHECK_TAGS_SIZE])
 {
-    const struct instance_spec *check_owner = check_owner_for(e, spec);
+    const struct instance_spec *check_source = check_source_for(e, spec);
     /* Another node runs the checks, so they have no local state. */
-    if (e->pub.owner != NULL && spec_same_checks(e->pub.spec, spec))
+    if (e->pub.remote_owner != NULL && spec_same_checks(e->pub.spec, spec))
         return spec_check_tags(e->pub.spec, out);
     out[0] = '\0';
-    for (size_t i = 0; check_owner != NULL && i < check_owner->n_checks; i++) {
+    for (size_t i = 0; check_source != NULL && i < check_source->n_checks; i++) {
         struct check_state c;
-        if (!check_owner->more->checks[i].has_tag)
+        if (!check_source->more->checks[i].has_tag)
             continue;
-        (void)inherit_check(e, check_owner, i, now_ms, &c);
+        (void)inherit_check(e, check_source, i, now_ms, &c);
         if (check_grants_tag(&c))
-            check_tags_add(out, spec, &check_owner->more->checks[i]);
+            check_tags_add(out, spec, &check_source->more->checks[i]);
     }
     return out;
 }
 
 /* Returns whether the endpoint, the author and the checks are unchanged, so that the results of running probes remain
- * valid. `check_owner` holds the checks that `spec` will have. */
+ * valid. `check_source` holds the checks that `spec` will have. */
 static bool is_same_target(const struct entry *e, const struct instance_spec *spec,
-                           const struct instance_spec *check_owner)
+                           const struct instance_spec *check_source)
 {
     const struct instance_spec *old = e->pub.spec;
-    size_t n = check_owner->n_checks;
+    size_t n = check_source->n_checks;
     if (old == NULL || n != instance_n_checks(&e->pub))
         return false;
     if (!spec_same_endpoint(old, spec) || !spec_same_author(old, spec))
         return false;
     for (size_t i = 0; i < n; i++)
-        if (strcmp(e->pub.checks->specs[i].text, check_owner->more->checks[i].text) != 0)
+        if (strcmp(e->pub.checks->specs[i].text, check_source->more->checks[i].text) != 0)
             return false;
     return true;
 }
@@ -184,7 +184,7 @@ static bool is_same_target(const struct entry *e, const struct instance_spec *sp
 static void begin_checks(const struct entry *e, struct instance_checks *checks, uint64_t now_ms)
 {
     for (size_t i = 0; i < checks->n; i++) {
-        struct check_state *previous = inherit_check(e, checks->owner, i, now_ms, &checks->states[i]);
+        struct check_state *previous = inherit_check(e, checks->source, i, now_ms, &checks->states[i]);
         if (previous != NULL)
             previous->output = NULL; /* The new state now owns the string. */
     }
@@ -202,12 +202,12 @@ void entry_append(struct registry *r, struct entry *e, uint64_t now_ms)
 void entry_install(struct registry *r, struct entry *e, struct instance_spec *spec, struct instance_checks *checks,
                    uint64_t now_ms)
 {
-    struct instance_spec *check_owner = check_owner_for(e, spec);
-    if (check_owner != NULL) {
-        if (is_same_target(e, spec, check_owner))
-            checks_attach(checks, check_owner, e->pub.checks->epoch);
+    struct instance_spec *check_source = check_source_for(e, spec);
+    if (check_source != NULL) {
+        if (is_same_target(e, spec, check_source))
+            checks_attach(checks, check_source, e->pub.checks->epoch);
         else
-            checks_attach(checks, check_owner, ++r->next_epoch);
+            checks_attach(checks, check_source, ++r->next_epoch);
         begin_checks(e, checks, now_ms);
         checks_replace(e, checks);
     } else if (renew_timeout_ms(spec) > 0 || spec_is_silent(spec)) {
@@ -222,27 +222,27 @@ void entry_install(struct registry *r, struct entry *e, struct instance_spec *sp
     override_update_flags(r, e);
 }
 
-void entry_set_owner(struct entry *e, struct owner *owner)
+void entry_set_remote_owner(struct entry *e, struct node_info *remote_owner)
 {
-    if (e->pub.owner != NULL)
-        e->pub.owner->n_instances--;
-    if (owner != NULL)
-        owner->n_instances++;
-    e->pub.owner = owner;
+    if (e->pub.remote_owner != NULL)
+        e->pub.remote_owner->n_instances--;
+    if (remote_owner != NULL)
+        remote_owner->n_instances++;
+    e->pub.remote_owner = remote_owner;
     e->pub.service->check_changes++; /* The callers drop or restore the results. */
 }
 
-void entry_hand_over(struct entry *e, struct owner *owner)
+void entry_hand_over(struct entry *e, struct node_info *remote_owner)
 {
     checks_clear(e->pub.checks);
     e->pub.deadline_ms = UINT64_MAX;
-    entry_set_owner(e, owner);
+    entry_set_remote_owner(e, remote_owner);
 }
 
 /* Resets a registered entry to the unregistered state. Its spec stays alive until the next step. */
 static void uninstall(struct registry *r, struct entry *e)
 {
-    entry_set_owner(e, NULL);
+    entry_set_remote_owner(e, NULL);
     checks_clear(e->pub.checks);
     cursors_step_back(r, &e->pub.link);
     list_remove(&e->pub.link);

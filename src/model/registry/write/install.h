@@ -21,9 +21,9 @@ void entry_install(struct registry *r, struct entry *e, struct instance_spec *sp
  * `old_spec` and the verdict `old`. A new check gets its `initial=` status. */
 void entry_inherit_remote_checks(struct entry *e, struct instance_spec *old_spec, struct verdict old);
 /* Sets the node that owns the lease (NULL for this node), and updates the per-node instance counts. */
-void entry_set_owner(struct entry *e, struct owner *owner);
-/* Like entry_set_owner for another node, and also drops the local lease and checks. */
-void entry_hand_over(struct entry *e, struct owner *owner);
+void entry_set_remote_owner(struct entry *e, struct node_info *remote_owner);
+/* Like entry_set_remote_owner for another node, and also drops the local lease and checks. */
+void entry_hand_over(struct entry *e, struct node_info *remote_owner);
 /* Unregisters an instance and appends the change. The caller sets the revision first, and any HOLD afterwards. */
 void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, struct effects *out);
 

@@ -153,7 +153,7 @@ static void add_cluster_fields(const struct op *op, struct store_op *to)
     bool keeps_history = op->kind != STORE_DELETE && op->verdict.state != STATE_STARTING;
     to->base = i->revision;
     if (op->kind != STORE_PUT) /* A put makes this node the owner. */
-        to->owner = i->owner;
+        to->remote_owner = i->remote_owner;
     to->reason = (uint8_t)removal_kind(op);
     to->is_deregistration = op->cause == OP_DEREGISTER;
     to->has_passed = keeps_history && (i->has_passed || instance_state_is_healthy(op->verdict.state));

@@ -69,11 +69,11 @@ struct op {
     char *note, *check;             /* Owned. The note is sanitized. */
 
     /* The remaining members are used only in a cluster. */
-    uint64_t since_ms;         /* Submission time on the lease clock. */
-    struct owner *unreachable; /* An unreachable node from which to take over the instance, or NULL. */
-    bool must_take_over;       /* That node may be reachable, but the store wants the instance to move. */
-    bool is_proxied;           /* Another node proxied this request here. */
-    uint8_t n_tries;           /* Number of times that the operation was restarted. */
+    uint64_t since_ms;             /* Submission time on the lease clock. */
+    struct node_info *unreachable; /* An unreachable node from which to take over the instance, or NULL. */
+    bool must_take_over;           /* That node may be reachable, but the store wants the instance to move. */
+    bool is_proxied;               /* Another node proxied this request here. */
+    uint8_t n_tries;               /* Number of times that the operation was restarted. */
     enum op_sync sync;
 };
 

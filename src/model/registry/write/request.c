@@ -125,7 +125,7 @@ static bool can_renew_at_once(const struct registry *r, const struct entry *e)
 {
     if (!entry_is_registered(e) || e->pub.state == STATE_LOST || e->pub.is_silent)
         return false;
-    bool needs_cluster = e->pub.owner != NULL || e->is_delete_in_doubt || r->is_paused;
+    bool needs_cluster = e->pub.remote_owner != NULL || e->is_delete_in_doubt || r->is_paused;
     if (needs_cluster)
         return false;
     return !entry_has_waiting(e) && !has_pending_removal(e);

@@ -75,7 +75,7 @@ static bool is_other_instance(const struct op *op)
     if (op->is_id_per_client && !has_same_client && !spec_same_endpoint(old, spec))
         return true;
     if (old_node == NULL) /* Its owner counts as its node. */
-        return e->pub.owner != NULL;
+        return e->pub.remote_owner != NULL;
     return texts_differ(old_node, attribute_text(spec, ATTRIBUTE_NODE));
 }
 
@@ -83,7 +83,7 @@ static bool is_other_instance(const struct op *op)
  * Hosts that import the same service file would otherwise replace each other's instances. */
 static bool is_on_other_host(const struct entry *e, const struct instance_spec *spec)
 {
-    const struct owner *owner = e->pub.owner;
+    const struct node_info *owner = e->pub.remote_owner;
     if (!entry_is_registered(e) || owner == NULL || owner->is_down)
         return false;
     if (!spec_is_bound(e->pub.spec) || !spec_is_bound(spec))
@@ -107,7 +107,7 @@ static int check_replacement(const struct op *op, uint64_t now_ms, struct err *x
     }
     if (is_on_other_host(e, op->spec))
         return err_set(x, ERR_BADARG, "id \"%s\" is in use on node %s; omit the id, or deregister that instance first",
-                       id, e->pub.owner->name);
+                       id, e->pub.remote_owner->name);
     if (!entry_is_registered(e) && e->pub.deadline_ms > now_ms)
         return err_set(x, ERR_BLOCKED, "id \"%s\" is blocked from re-registering for %" PRIu64 "s more", id,
                        (e->pub.deadline_ms - now_ms + 999) / 1000);

@@ -138,9 +138,9 @@ struct member_list {
         uint64_t generation; /* Identifies the chunks that belong to this draft alone. Control thread only. */
     };
     /* The publisher sets the members from here to `order` when it publishes the draft. */
-    const struct member *owner; /* For a tag, the instance whose ID is the same label and takes precedence, or NULL. */
-    struct member_plan *plan;   /* NULL if all clients get the same members. Owned once published. */
-    uint64_t upper_case;        /* Bit i is set if letter i of the service name is a capital. */
+    const struct member *namesake; /* For a tag, the instance with that ID, which takes precedence, or NULL. */
+    struct member_plan *plan;      /* NULL if all clients get the same members. Owned once published. */
+    uint64_t upper_case;           /* Bit i is set if letter i of the service name is a capital. */
     uint32_t ttl_s;
     uint8_t failover[FAILOVER_MAX];
     uint16_t max_answers;

@@ -339,7 +339,7 @@ static void on_poll(struct ev_loop *loop, struct ev_timer *timer, int events)
 /* Called when the host name of an upstream has been looked up for the first time, or its addresses have changed. */
 static void on_host(struct host_subscriber *subscriber)
 {
-    struct forwarding *f = CONTAINER_OF(subscriber, struct forwarding_host, subscriber)->owner;
+    struct forwarding *f = CONTAINER_OF(subscriber, struct forwarding_host, subscriber)->forwarding;
     update_workers(f);
 }
 
@@ -356,7 +356,8 @@ static void watch_host(struct forwarding *f, const char *name)
     if (f->n_hosts == FORWARD_SERVERS_MAX)
         return;
     struct forwarding_host *host = &f->hosts[f->n_hosts];
-    *host = (struct forwarding_host){.owner = f, .name = name, .subscriber = {.on_update = on_host, .is_urgent = true}};
+    *host = (struct forwarding_host){
+        .forwarding = f, .name = name, .subscriber = {.on_update = on_host, .is_urgent = true}};
     if (host_cache_subscribe(f->deps.host_cache, name, clock_mono_ms(), &host->subscriber) == 0)
         f->n_hosts++;
     else

@@ -17,7 +17,7 @@
 
 struct forwarding_host {
     struct host_subscriber subscriber;
-    struct forwarding *owner;
+    struct forwarding *forwarding;
     const char *name; /* Host name of the upstream, borrowed from the configuration. */
 };
 

@@ -30,7 +30,7 @@
 #define LOGGED_MAX  10 /* While more names than this are failing, they are not logged individually. */
 
 struct channel {
-    struct resolver *owner;
+    struct resolver *resolver;
     ares_channel ares; /* NULL until the first lookup on this route. */
 };
 
@@ -59,7 +59,7 @@ struct address_query { /* The A or AAAA query of a lookup. */
 
 struct lookup {
     struct list link; /* In resolver->lookups while running, then in resolver->completed. */
-    struct resolver *owner;
+    struct resolver *resolver;
     struct host *host;
     const struct forward_route *route; /* Valid while queries are in flight. */
     bool is_for_cluster;
@@ -72,7 +72,7 @@ struct lookup {
 
 static struct response_source source_of(const struct lookup *lookup)
 {
-    const struct resolver *r = lookup->owner;
+    const struct resolver *r = lookup->resolver;
     return (struct response_source){.route = lookup->route, .domains = r->domains, .n_domains = r->n_domains};
 }
 
@@ -100,7 +100,7 @@ static void on_response(void *arg, int status, int timeouts, unsigned char *pack
     lookup->n_pending--;
     if (lookup->n_pending > 0)
         return;
-    list_move(&lookup->owner->completed, &lookup->link);
+    list_move(&lookup->resolver->completed, &lookup->link);
 }
 
 static void on_io(struct ev_loop *loop, ev_io *io, int events);
@@ -108,7 +108,7 @@ static void on_io(struct ev_loop *loop, ev_io *io, int events);
 /* Finds or creates the watcher of a socket. Returns NULL if out of memory. */
 static struct cares_socket *socket_get(struct channel *c, int fd)
 {
-    struct resolver *r = c->owner;
+    struct resolver *r = c->resolver;
     LIST_FOR_EACH (struct cares_socket, watched, &r->sockets, link)
         if (watched->io.fd == fd)
             return watched;
@@ -129,7 +129,7 @@ static void on_socket_state(void *arg, ares_socket_t fd, int wants_read, int wan
     struct cares_socket *w = socket_get(c, fd);
     if (w == NULL)
         return;
-    ev_io_stop(c->owner->loop, &w->io);
+    ev_io_stop(c->resolver->loop, &w->io);
     if (!wants_read && !wants_write) {
         list_remove(&w->link);
         free(w);
@@ -141,7 +141,7 @@ static void on_socket_state(void *arg, ares_socket_t fd, int wants_read, int wan
     if (wants_write)
         events |= EV_WRITE;
     ev_io_set(&w->io, fd, events);
-    ev_io_start(c->owner->loop, &w->io);
+    ev_io_start(c->resolver->loop, &w->io);
 }
 
 /* ── channels ── */
@@ -188,7 +188,7 @@ static int open_channel(struct channel *c, const struct forward_route *route)
         c->ares = NULL;
         return status;
     }
-    status = set_servers(&c->owner->table, route->servers, c->ares);
+    status = set_servers(&c->resolver->table, route->servers, c->ares);
     if (status != ARES_SUCCESS) {
         ares_destroy(c->ares);
         c->ares = NULL;
@@ -369,7 +369,7 @@ static void start_lookup(struct resolver *r, struct host *host)
         host_cache_requeue(r->hosts, host);
         return;
     }
-    lookup->owner = r;
+    lookup->resolver = r;
     lookup->host = host;
     lookup->n_pending = 2;
     lookup->answer.ttl_s = UINT32_MAX;
@@ -401,7 +401,7 @@ static void start_lookup(struct resolver *r, struct host *host)
 static void on_io(struct ev_loop *loop, ev_io *io, int events)
 {
     const struct cares_socket *w = CONTAINER_OF(io, struct cares_socket, io);
-    struct resolver *r = w->channel->owner;
+    struct resolver *r = w->channel->resolver;
     int fd = io->fd; /* Copied because c-ares may close the socket, which frees `io`. */
     ares_socket_t readable = (events & EV_READ) != 0 ? fd : ARES_SOCKET_BAD;
     ares_socket_t writable = (events & EV_WRITE) != 0 ? fd : ARES_SOCKET_BAD;
@@ -469,7 +469,7 @@ int resolver_new(struct ev_loop *loop, struct host_cache *hosts, struct resolver
     r->loop = loop;
     r->hosts = hosts;
     for (size_t i = 0; i < FORWARD_ROUTES_MAX; i++)
-        r->channels[i].owner = r;
+        r->channels[i].resolver = r;
     list_init(&r->sockets);
     list_init(&r->lookups);
     list_init(&r->completed);

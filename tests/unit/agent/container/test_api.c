@@ -238,7 +238,7 @@ static void test_restart_policies(void **state)
     }
 }
 
-static void test_restart_of_the_owner_of_a_network(void **state)
+static void test_restart_of_the_provider_of_a_network(void **state)
 {
     static const struct {
         const char *mode;
@@ -246,10 +246,11 @@ static void test_restart_of_the_owner_of_a_network(void **state)
     } rows[] = {{"bridge", 4, 0}, {"bridge", 5, 0}, {"bridge", 6, 6}, {"host", 6, 0}};
     json_t *container = quoted_json("{'State':{'StartedAt':'1970-01-01T00:00:05Z'}}");
     for (size_t i = 0; i < N_OF(rows); i++) {
-        json_t *owner = quoted_json("{'HostConfig':{'NetworkMode':'%s'},'State':{'StartedAt':'1970-01-01T00:00:0%dZ'}}",
-                                    rows[i].mode, rows[i].started_s);
-        assert_true(api_owner_restarted_s(container, owner) == rows[i].restarted_s);
-        json_decref(owner);
+        json_t *provider =
+            quoted_json("{'HostConfig':{'NetworkMode':'%s'},'State':{'StartedAt':'1970-01-01T00:00:0%dZ'}}",
+                        rows[i].mode, rows[i].started_s);
+        assert_true(api_provider_restarted_s(container, provider) == rows[i].restarted_s);
+        json_decref(provider);
     }
     json_decref(container);
 }
@@ -288,7 +289,7 @@ int main(void)
         cmocka_unit_test(test_summary_against_the_inspection),
         cmocka_unit_test(test_time_until_the_healthcheck_decides),
         cmocka_unit_test(test_restart_policies),
-        cmocka_unit_test(test_restart_of_the_owner_of_a_network),
+        cmocka_unit_test(test_restart_of_the_provider_of_a_network),
         cmocka_unit_test(test_routable_networks),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -27,12 +27,12 @@
 #define B     "bbbbbbbbbbbb"
 #define IMAGE "cccccccccccc"
 
-#define WEB          "'rollcall.service':'web'"
-#define THREE_PORTS  "'80/tcp':null,'443/tcp':null,'8080/tcp':null"
-#define DUAL_STACK   "'bridge':{'IPAddress':'172.17.0.2','GlobalIPv6Address':'fd00::2'}"
-#define ALWAYS       "'RestartPolicy':{'Name':'always'}"
-#define JOINS(owner) "'NetworkMode':'container:" owner "'"
-#define INSPECT(id)  "/containers/" id "/json "
+#define WEB             "'rollcall.service':'web'"
+#define THREE_PORTS     "'80/tcp':null,'443/tcp':null,'8080/tcp':null"
+#define DUAL_STACK      "'bridge':{'IPAddress':'172.17.0.2','GlobalIPv6Address':'fd00::2'}"
+#define ALWAYS          "'RestartPolicy':{'Name':'always'}"
+#define JOINS(provider) "'NetworkMode':'container:" provider "'"
+#define INSPECT(id)     "/containers/" id "/json "
 
 #define STARTING(port)     "put a 172.17.0.2:" #port " critical starting; "
 #define PASSING(port)      "put a 172.17.0.2:" #port " passing starting; "
@@ -830,7 +830,7 @@ static void test_an_agent_in_a_container_first_looks_for_its_own(void **state)
 
 /* ── shared networks ── */
 
-static void test_the_restart_of_its_owner_cuts_a_container_off(void **state)
+static void test_the_restart_of_its_provider_cuts_a_container_off(void **state)
 {
     static const struct {
         const char *own_ports;
@@ -875,7 +875,7 @@ static void test_inspections_wait_for_the_address_of_the_host(void **state)
     assert_did(PASSING(0));
 }
 
-static void test_a_cycle_of_owners_ends(void **state)
+static void test_a_cycle_of_providers_ends(void **state)
 {
     f.options.image_labels = true;
     DESCRIBE(.host_config = JOINS(A));
@@ -919,9 +919,9 @@ int main(void)
         TEST(test_two_compose_projects_with_one_service_are_reported),
         TEST(test_networks_are_looked_up_once_per_listing),
         TEST(test_an_agent_in_a_container_first_looks_for_its_own),
-        TEST(test_the_restart_of_its_owner_cuts_a_container_off),
+        TEST(test_the_restart_of_its_provider_cuts_a_container_off),
         TEST(test_inspections_wait_for_the_address_of_the_host),
-        TEST(test_a_cycle_of_owners_ends),
+        TEST(test_a_cycle_of_providers_ends),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

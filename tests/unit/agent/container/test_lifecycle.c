@@ -242,11 +242,11 @@ static void test_sigkill_under_podman_needs_a_recent_event(void **state)
     assert_false(lifecycle_is_crash(&l, 1, true, T0_MS));
 }
 
-static void test_healthcheck_cannot_vouch_after_a_restart_of_the_owner(void **state)
+static void test_healthcheck_cannot_vouch_after_a_restart_of_the_provider(void **state)
 {
     struct container_lifecycle l = inspected(CHECK_PASSING);
     struct api_state cut_off = l.state;
-    cut_off.owner_restarted_s = 200;
+    cut_off.provider_restarted_s = 200;
     lifecycle_inspected(&l, &cut_off, true, T0_MS);
     l.is_port_optional = true;
     assert_int_equal(lifecycle_verdict(&l).health, CHECK_NONE);
@@ -291,7 +291,7 @@ int main(void)
         cmocka_unit_test(test_stop_is_no_crash),
         cmocka_unit_test(test_kill_is_remembered_after_its_drain),
         cmocka_unit_test(test_sigkill_under_podman_needs_a_recent_event),
-        cmocka_unit_test(test_healthcheck_cannot_vouch_after_a_restart_of_the_owner),
+        cmocka_unit_test(test_healthcheck_cannot_vouch_after_a_restart_of_the_provider),
         cmocka_unit_test(test_several_ports_are_probed_despite_a_healthcheck),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

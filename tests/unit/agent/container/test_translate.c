@@ -65,7 +65,7 @@ static void describe(const struct translation *t, struct buf *out)
 
 static void check_row(const struct row *r)
 {
-    json_t *owner =
+    json_t *provider =
         quoted_json("{'Id':'0123456789abcdef',%s,'Config':{'Labels':{%s},'ExposedPorts':{%s}},"
                     "'HostConfig':{'NetworkMode':'%s'},'NetworkSettings':{'Ports':{%s},'Networks':{%s}}}",
                     or_else(r->command, "'Path':'httpd'"), or_else(r->labels, WEB), or_else(r->ports, "'80/tcp':null"),
@@ -78,8 +78,8 @@ static void check_row(const struct row *r)
     json_t *agent_networks = quoted_json("{%s}", or_else(r->agent_networks, ""));
     json_t *routable = r->is_routable_only ? quoted_json("{'nat':false}") : NULL;
     const struct translation_input in = {
-        .container = r->guest_ports != NULL ? guest : owner,
-        .owner = owner,
+        .container = r->guest_ports != NULL ? guest : provider,
+        .provider = provider,
         .inherited = inherited,
         .uses_compose = r->uses_compose,
         .open_port = r->open_port,
@@ -106,7 +106,7 @@ static void check_row(const struct row *r)
     spec_unref(t.spec);
     buf_fini(&warnings);
     buf_fini(&result);
-    json_t *values[] = {owner, guest, image, inherited, agent_networks, routable};
+    json_t *values[] = {provider, guest, image, inherited, agent_networks, routable};
     for (size_t i = 0; i < N_OF(values); i++)
         json_decref(values[i]);
 }
@@ -440,7 +440,7 @@ static void test_ports_to_probe(void **state)
         json_t *container = quoted_json("{'Id':'0123456789abcdef','Config':{'Labels':{%s}},'NetworkSettings':"
                                         "{'Ports':{%s},'Networks':{" NETWORK("bridge", "172.17.0.2") "}}}",
                                         rows[i].labels, or_else(rows[i].ports, buf_cstr(&many)));
-        const struct translation_input in = {.container = container, .owner = container, .agent.host_address = ""};
+        const struct translation_input in = {.container = container, .provider = container, .agent.host_address = ""};
         struct translation t;
         struct buf warnings = {0};
         assert_int_equal(container_translate(&in, &t, &warnings, NULL), 0);

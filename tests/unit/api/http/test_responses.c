@@ -268,7 +268,7 @@ static void virtual_address_lists_its_targets_or_fails(void **state)
 }
 
 /* Node b has left. Node c has a slow clock and other settings. */
-static bool report_node(const struct node_list *list, const struct owner *node, struct node_report *out)
+static bool report_node(const struct node_list *list, const struct node_info *node, struct node_report *out)
 {
     *out = (struct node_report){.address = "10.0.0.1:5380", .digest = ""};
     if (strcmp(node->name, "a") == 0)
@@ -282,7 +282,7 @@ static bool report_node(const struct node_list *list, const struct owner *node, 
 
 static void nodes_are_sorted_and_show_their_differences(void **state)
 {
-    static const struct owner all[] = {
+    static const struct node_info all[] = {
         {.name = "c", .next = &all[1]}, {.name = "a", .next = &all[2]}, {.name = "b", .next = &all[3]}, {.name = "d"}};
     static const struct node_list nodes = {.self = all, .report = report_node};
     struct access_client reader = {.is_local = true};

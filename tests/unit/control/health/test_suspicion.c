@@ -14,7 +14,7 @@ static const struct probe_result unanswered = {.status = CHECK_CRITICAL, .kind =
 static struct {
     struct suspicions *suspicions;
     struct service service;
-    struct owner owner;
+    struct node_info owner;
     struct instance instance;
     uint64_t now_ms;
 } f;
@@ -47,7 +47,7 @@ static int set_up(void **state)
     const struct spec_input in = {
         .address = "10.0.0.2", .port = "80", .renew_timeout = "10", .holder = "agent", .keeper = "app@node2"};
     f.service.name = "web";
-    f.instance = (struct instance){.service = &f.service, .owner = &f.owner, .state = STATE_PASSING};
+    f.instance = (struct instance){.service = &f.service, .remote_owner = &f.owner, .state = STATE_PASSING};
     assert_int_equal(spec_new(&in, &spec_default_limits, &f.instance.spec, NULL), 0);
     assert_int_equal(suspicions_new(1, &f.suspicions), 0);
     report_change();

@@ -49,7 +49,7 @@ static struct {
     struct lifecycle lifecycle;
     struct cluster_role role;
     struct node_list nodes; /* `self` is NULL on a standalone server. */
-    struct owner self, peer;
+    struct node_info self, peer;
     struct node_report peer_report;
     struct consul_import *module;
     struct config *config;
@@ -80,7 +80,7 @@ static int submit(struct store *s, const struct store_op *op)
     return f.is_store_failing ? ERR_UNAVAILABLE : store_memory.submit(s, op);
 }
 
-static bool report_node(const struct node_list *list, const struct owner *node, struct node_report *out)
+static bool report_node(const struct node_list *list, const struct node_info *node, struct node_report *out)
 {
     *out = f.peer_report;
     return true;
@@ -327,8 +327,8 @@ static void start_over(void)
 /* Makes this server the node "m" of a cluster of two. */
 static void join(const char *peer)
 {
-    f.peer = (struct owner){.name = peer, .is_live = true, .is_listed = true};
-    f.self = (struct owner){.name = "m", .is_live = true, .next = &f.peer};
+    f.peer = (struct node_info){.name = peer, .is_live = true, .is_listed = true};
+    f.self = (struct node_info){.name = "m", .is_live = true, .next = &f.peer};
     f.nodes = (struct node_list){.self = &f.self,
                                  .report = report_node,
                                  .set_reads_consul = set_reads_consul,

@@ -103,7 +103,7 @@ static void test_configure(void **state)
     assert_true(s->is_configured && s->policy.ttl_s == 9 && s->policy.check != &check);
     assert_string_equal(s->policy.check->text, "tcp://:80");
     assert_int_equal(instance_n_checks(registry_instance(s, "a")), 1);
-    assert_ptr_equal(registry_instance(s, "a")->checks->specs, registry_instance(s, "a")->checks->owner->more->checks);
+    assert_ptr_equal(registry_instance(s, "a")->checks->specs, registry_instance(s, "a")->checks->source->more->checks);
     /* The instance's own check takes precedence over the service's. */
     assert_int_equal(registry_instance(s, "b")->checks->specs[0].type, CHECK_TTL);
     assert_non_null(registry_service(f->registry, "new"));

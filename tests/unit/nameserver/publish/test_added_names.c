@@ -29,7 +29,7 @@ static const struct config_service services[] = {
 };
 
 static struct dns_fixture f;
-static struct owner north, south;
+static struct node_info north, south;
 static const struct node_list nodes = {.self = &north};
 static struct buf text;
 static long live_before;
@@ -41,8 +41,8 @@ static int setup(void **state)
     dns_fixture_init(&f, &(struct dns_fixture_options){.domains = {"test"}});
     f.heap = &heap;
     buf_init(&text, 0);
-    north = (struct owner){.name = "North", .host = "10.0.0.1", .is_listed = true, .next = &south};
-    south = (struct owner){.name = "south", .host = "fd00::2", .is_listed = true};
+    north = (struct node_info){.name = "North", .host = "10.0.0.1", .is_listed = true, .next = &south};
+    south = (struct node_info){.name = "south", .host = "fd00::2", .is_listed = true};
     return 0;
 }
 

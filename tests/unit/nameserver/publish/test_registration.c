@@ -14,12 +14,12 @@
 static struct dns_fixture f;
 static struct node_list nodes;
 static struct buf own_addresses;
-static const struct owner peer = {.name = "n2", .host = "10.0.0.2", .is_live = true};
-static const struct owner self = {.name = "n1", .host = "10.0.0.1", .is_live = true, .next = &peer};
+static const struct node_info peer = {.name = "n2", .host = "10.0.0.2", .is_live = true};
+static const struct node_info self = {.name = "n1", .host = "10.0.0.1", .is_live = true, .next = &peer};
 
-static const struct owner *find_node(const struct node_list *list, const char *name)
+static const struct node_info *find_node(const struct node_list *list, const char *name)
 {
-    for (const struct owner *node = &self; node != NULL; node = node->next)
+    for (const struct node_info *node = &self; node != NULL; node = node->next)
         if (strcmp(node->name, name) == 0)
             return node;
     return NULL;

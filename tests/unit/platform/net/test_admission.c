@@ -44,7 +44,7 @@ static void add(size_t i, const char *token, size_t bytes)
         admission_use(&a, &entries[i], RANK_TRUSTED, token);
 }
 
-static void heaviest_owner_loses_its_oldest_buffer(void **state)
+static void heaviest_tenant_loses_its_oldest_buffer(void **state)
 {
     add(0, "shop", 3 * EIGHTH);
     add(1, "greedy", 0);
@@ -94,7 +94,7 @@ static void tokens_have_their_own_queues(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(heaviest_owner_loses_its_oldest_buffer, setup, teardown),
+        cmocka_unit_test_setup_teardown(heaviest_tenant_loses_its_oldest_buffer, setup, teardown),
         cmocka_unit_test_setup_teardown(single_buffer_may_exceed_the_limit, setup, teardown),
         cmocka_unit_test_setup_teardown(tokens_have_their_own_queues, setup, teardown),
     };
