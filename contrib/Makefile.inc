@@ -18,6 +18,7 @@ EXTRA_DIST += \
 	contrib/try \
 	contrib/try-cluster \
 	contrib/upgrade_check.sh \
+	tests/runner/steps.sh \
 	tests/runner/summarize \
 	tests/runner/retry_once \
 	tests/install

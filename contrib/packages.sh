@@ -13,15 +13,13 @@ packages_core="libcmocka-dev python3 python3-pytest python3-pytest-xdist python3
     knot-dnsutils ldnsutils redis-tools netcat-openbsd ca-certificates openssl mandoc procps iproute2 fstrm-bin"
 # The other tests. Node.js from other repositories includes npm and conflicts with Debian's npm package.
 packages_test="python3-etcd3 python3-gunicorn valgrind systemd chromium chromium-driver openssh-client postgresql-client
-    default-jdk-headless musl-tools git jq $(command -v npm >/dev/null || echo nodejs npm)"
+    default-jdk-headless mold musl-tools git jq $(command -v npm >/dev/null || echo nodejs npm)"
 # tests/tree/lint, on Debian 12 only
 packages_lint="clang-format-14 flake8 shellcheck"
-# Sanitizer builds and fuzzing
-packages_clang="clang libclang-rt-dev mold"
 # Dependencies of the test program that uses the etcd Go client. It takes about 70 seconds to compile.
 packages_go="golang-go golang-etcd-server-dev"
-# make distcheck
-packages_dist="xz-utils"
+# The fuzzers and distcheck, in make check-release
+packages_release="clang libclang-rt-dev xz-utils"
 # contrib/package. Unit tests need /etc/hosts from netbase and the CA bundle, which a minimal system lacks.
 packages_debian="build-essential debhelper dpkg-dev libcmocka-dev python3 netbase ca-certificates"
 

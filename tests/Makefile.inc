@@ -96,6 +96,23 @@ EXTRA_DIST += tests/mutation/mutate
 mutate:
 	$(srcdir)/tests/mutation/mutate $(MUTATE)
 
+# Builds and runs one test: a program, a script, or a directory, file or FILE::NAME of the system tests.
+.PHONY: check-one
+check-one:
+	@test='$(TEST:.c=)'; export srcdir='$(srcdir)'; \
+	case $$test in \
+	tests/system/*) $(MAKE) $(AM_MAKEFLAGS) all $(check_DATA) && "$$srcdir/tests/system/run" "$$srcdir/$$test" ;; \
+	tests/*/test_* | tests/fuzz/fuzz_*) $(MAKE) $(AM_MAKEFLAGS) "$$test" && "$$test" ;; \
+	tests/*) $(MAKE) $(AM_MAKEFLAGS) all $(bench_tools) && "$$srcdir/$$test" ;; \
+	*) echo "usage: make check-one TEST=tests/unit/dns/test_name" >&2; exit 2 ;; \
+	esac
+
+# Runs every test that a release needs, or only STEPS. Run it again to resume.
+EXTRA_DIST += tests/runner/release
+.PHONY: check-release
+check-release:
+	$(srcdir)/tests/runner/release build-release $(STEPS)
+
 # Builds what `make check` runs, without running it.
 .PHONY: check-programs
 check-programs: all

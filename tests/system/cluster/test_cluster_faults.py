@@ -47,11 +47,11 @@ def judged_run(kinds):
     only = [f"--only={name}" for name, (_, kind, _) in cluster_failures.FAULTS.items() if kind in kinds]
     seen = cluster_failures.run(SEED, 0, *only)
     if seen["violations"] and seen["violations"] == seen.get("wrong answers") and "TESTS_RETRIED" in os.environ:
-        late, seen = seen["violations"], cluster_failures.run(SEED, 0, *only)
+        first, seen = seen, cluster_failures.run(SEED, 0, *only)
         if seen["violations"]:
-            return {**seen, "violations of the first run": late}
+            return {**seen, "violations of the first run": first["violations"]}
         with open(f"{os.environ['TESTS_RETRIED']}/fault schedule ({kinds[0]}).log", "a", encoding="utf-8") as log:
-            print(*late, sep="\n", file=log)
+            print(*first["violations"], json.dumps(first), sep="\n", file=log)
     return seen
 
 
