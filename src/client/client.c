@@ -22,7 +22,6 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "api/resp/version.h"
 #include "base/hash.h"
 #include "base/io/clock.h"
 #include "base/io/file.h"
@@ -31,6 +30,7 @@
 #include "base/text/cstr.h"
 #include "base/text/host_port.h"
 #include "base/xalloc.h"
+#include "client/hello.h"
 #include "model/spec/spec.h"
 #include "platform/net/tls.h"
 
@@ -490,44 +490,7 @@ static int open_any(struct client *c, struct tls *tls, struct err *e)
     return err_set(e, rc, "%s; %s", cause.text, c->options->tls_note);
 }
 
-/* The level alone does not tell, because it is that of the cluster, and a node of 1.2 reports 0 while it starts. */
-static bool is_too_old(const struct reply *hello)
-{
-    if (reply_field_number(hello, "feature_level", 0) >= FEATURE_LEVEL_OLDEST)
-        return false;
-    return strverscmp(reply_field_text(hello, "version", FEATURE_RELEASE_OLDEST), FEATURE_RELEASE_OLDEST) < 0;
-}
-
-/* Interprets the reply to HELLO. Returns 0 if the protocol version matches or a password is missing, ERR_UNAVAILABLE if
- * the server refuses the connection, and ERR_FORMAT for another program or version. */
-static int check_hello(const struct client *c, const struct reply *hello, struct err *e)
-{
-    char server[SERVER_MAX];
-    if (reply_is_error(hello, "NOAUTH"))
-        return 0; /* The client's request will be rejected too, and that error names the command. */
-    if (reply_is_error(hello, "LIMIT") || reply_is_unavailable(hello))
-        return err_set(e, ERR_UNAVAILABLE, "%s", hello->text);
-    server_at(c->options->server, c->server_index, server);
-    if (hello->type == REPLY_ERROR)
-        return err_set(e, ERR_FORMAT, "the server at %s rejected HELLO: %s", server, hello->text);
-    int64_t version = reply_field_number(hello, "rollcall_protocol", -1);
-    if (version < 0)
-        return err_set(e, ERR_FORMAT, "the server at %s is not rollcalld, or does not state its protocol version",
-                       server);
-    if (version != PROTOCOL_VERSION)
-        return err_set(e, ERR_FORMAT,
-                       "rollcalld at %s speaks protocol version %lld, but this client speaks version %d; use the "
-                       "client of rollcall %.32s",
-                       server, (long long)version, PROTOCOL_VERSION, reply_field_text(hello, "version", "?"));
-    if (is_too_old(hello))
-        return err_set(e, ERR_FORMAT,
-                       "rollcalld at %s has version %.32s, but this client needs " FEATURE_RELEASE_OLDEST
-                       " or later; upgrade the servers first",
-                       server, reply_field_text(hello, "version", "?"));
-    return 0;
-}
-
-/* Sends HELLO, and notes the feature level in its reply. Returns 0, or an error of client_call or check_hello. */
+/* Sends HELLO, and notes the feature level in its reply. Returns 0, or an error of client_call or hello_check. */
 static int send_hello(struct client *c, struct err *e)
 {
     struct reply hello;
@@ -536,7 +499,9 @@ static int send_hello(struct client *c, struct err *e)
     int rc = client_call(c, (const char *const[]){"HELLO", "3"}, 2, &hello, e);
     if (rc != 0)
         return rc;
-    rc = check_hello(c, &hello, e);
+    char server[SERVER_MAX];
+    server_at(c->options->server, c->server_index, server);
+    rc = hello_check(&hello, server, e);
     if (rc == 0)
         c->feature_level = reply_field_number(&hello, "feature_level", 0);
     reply_fini(&hello);

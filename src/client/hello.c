@@ -1,0 +1,41 @@
+#include "config.h" /* _GNU_SOURCE */
+
+#include "client/hello.h"
+
+#include <string.h>
+
+#include "api/resp/version.h"
+#include "model/spec/feature.h"
+
+/* The level alone does not tell, because it is that of the cluster, and a node of 1.2 reports 0 while it starts. */
+static bool is_too_old(const struct reply *hello)
+{
+    if (reply_field_number(hello, "feature_level", 0) >= FEATURE_LEVEL_OLDEST)
+        return false;
+    return strverscmp(reply_field_text(hello, "version", FEATURE_RELEASE_OLDEST), FEATURE_RELEASE_OLDEST) < 0;
+}
+
+int hello_check(const struct reply *hello, const char *server, struct err *e)
+{
+    if (reply_is_error(hello, "NOAUTH"))
+        return 0; /* The client's request will be rejected too, and that error names the command. */
+    if (reply_is_error(hello, "LIMIT") || reply_is_unavailable(hello))
+        return err_set(e, ERR_UNAVAILABLE, "%s", hello->text);
+    if (hello->type == REPLY_ERROR)
+        return err_set(e, ERR_FORMAT, "the server at %s rejected HELLO: %s", server, hello->text);
+    int64_t version = reply_field_number(hello, "rollcall_protocol", -1);
+    if (version < 0)
+        return err_set(e, ERR_FORMAT, "the server at %s is not rollcalld, or does not state its protocol version",
+                       server);
+    if (version != PROTOCOL_VERSION)
+        return err_set(e, ERR_FORMAT,
+                       "rollcalld at %s speaks protocol version %lld, but this client speaks version %d; use the "
+                       "client of rollcall %.32s",
+                       server, (long long)version, PROTOCOL_VERSION, reply_field_text(hello, "version", "?"));
+    if (is_too_old(hello))
+        return err_set(e, ERR_FORMAT,
+                       "rollcalld at %s has version %.32s, but this client needs " FEATURE_RELEASE_OLDEST
+                       " or later; upgrade the servers first",
+                       server, reply_field_text(hello, "version", "?"));
+    return 0;
+}
