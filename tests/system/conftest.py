@@ -48,7 +48,7 @@ OPT_IN_MARKERS = {
 }
 
 # ROLLCALL_TESTS=core leaves out the tests that have one of these markers, directories or fixtures.
-NOT_CORE = {"third_party", "extended", "cluster", "sync", "old_releases"}
+NOT_CORE = {"third_party", "extended", "cluster", "sync", "previous_release"}
 
 internal_errors = []
 
@@ -114,7 +114,7 @@ def is_selected(config, item):
     traits = {item.path.parent.name, *item.fixturenames, *(marker.name for marker in item.iter_markers())}
     if os.environ.get("ROLLCALL_TESTS") == "core" and traits & NOT_CORE:
         return False
-    if "old_releases" in traits and os.environ.get("ROLLCALL_TEST_OLD_RELEASE") == "none":
+    if "previous_release" in traits and os.environ.get("ROLLCALL_TEST_OLD_RELEASE") == "none":
         return False
     if "no_sanitizer" in traits and has_sanitizer():
         return False
@@ -189,18 +189,12 @@ def public_program(monkeypatch):
 
 
 @pytest.fixture
-def old_releases():
-    """The directory of tests/lib/old_release. The value "none" of the variable deselects the tests that use it."""
+def previous_release():
+    """The directory with the programs of 1.2.0. The value "none" of the variable deselects the tests that use it."""
     directory = os.environ.get("ROLLCALL_TEST_OLD_RELEASE")
     if not directory:
         pytest.skip("ROLLCALL_TEST_OLD_RELEASE is not set; run make check-compatibility")
-    return os.path.abspath(directory)
-
-
-@pytest.fixture
-def previous_release(old_releases):
-    """The directory with the programs of 1.2.0."""
-    return os.path.join(old_releases, "1.2.0")
+    return os.path.abspath(os.path.join(directory, "1.2.0"))
 
 
 @pytest.fixture

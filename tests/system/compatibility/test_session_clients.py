@@ -21,9 +21,9 @@ def is_served(*nodes):
 
 
 @pytest.mark.parametrize("options", [(), ("HOLDER", "h"), ("TTL", 0)], ids=["plain", "holder", "permanent"])
-def test_both_releases_store_the_same_registration(cluster, old_releases, options):
+def test_both_releases_store_the_same_registration(cluster, previous_release, options):
     c = cluster(nodes=0)
-    old, new = c.add("old", programs=f"{old_releases}/1.2.0"), c.add("new")
+    old, new = c.add("old", programs=previous_release), c.add("new")
     old.wait_log("event=node_joined node=new")
     register = ("REGISTER", "web", ADDRESS, 80, "ID", "a", "SESSION", *options)
     new.call(*register)
@@ -41,9 +41,9 @@ def test_both_releases_store_the_same_registration(cluster, old_releases, option
         assert is_served(old, new)
 
 
-def test_permanent_instance_of_an_old_client_outlasts_the_upgrade_but_not_the_client(cluster, old_releases):
+def test_permanent_instance_of_an_old_client_outlasts_the_upgrade_but_not_the_client(cluster, previous_release):
     c = cluster(nodes=0)
-    node = c.add("a", programs=f"{old_releases}/1.2.0", registry=f"127.0.0.1:{free_port()}")
+    node = c.add("a", programs=previous_release, registry=f"127.0.0.1:{free_port()}")
     node.cli("config", "apply", "-", stdin="[registry]\nsession_grace = 1s\nlease_default = 3s\n")
     other = c.add("b")
     with CliProcess(node, "register", "--keep", "--session", "--ttl", 0, "--id", "a", "web", ADDRESS, 80) as cli:
