@@ -20,6 +20,8 @@ int registration_option(const struct cli *cli, struct registration *r, const str
     if (r->n_options + 3 + 2 > CLIENT_ARGS_MAX)
         return cli_usage(cli, "too many options");
     if (row->key == REGISTRATION_KEY_SESSION) {
+        cli_fail(CLI_OK, "warning: --session no longer ends the instance with its connection; "
+                         "use --check or a short --ttl");
         r->options[r->n_options++] = "SESSION"; /* The server chooses the lease, and logs the warning. */
         return CLI_OK;
     }

@@ -29,6 +29,7 @@ def test_instance_ends_with_a_client_that_renews(server, ttl):
     s = server(options={"registry.lease_default": "2s"})
     with CliProcess(s, "register", "--keep", "--session", *ttl, "web", "127.0.0.2", "80") as cli:
         cli.wait_line("registered")
+        assert "use --check or a short --ttl" in cli.stderr()
         s.wait_log("event=argument_removed")
         stays(lambda: s.query_records(NAME) == ["127.0.0.2"], 3)
         cli.end(signal.SIGKILL)
