@@ -19,9 +19,9 @@ need_debs() {
         echo '$user ALL=NOPASSWD: ALL' >/etc/sudoers.d/build"
     in_root "cd /src; DEB_BUILD_OPTIONS='${DEB_BUILD_OPTIONS:-}' runuser -u $user contrib/package /tmp/debs"
     rm -f "$root"/tmp/debs/*-dbgsym_*
-    cp "$root"/tmp/debs/*.deb "$debs"
     heading "lintian"
     in_root "$install lintian; lintian --fail-on error /tmp/debs/*.deb"
     grep '^W: rollcall' "$work/log" || :
+    cp "$root"/tmp/debs/*.deb "$debs" # only now, because a later run does not check them again
 }
 need_debs
