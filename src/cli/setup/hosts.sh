@@ -557,14 +557,14 @@ confirm_shared_removal() { # NAME
 }
 
 command_remove() {
-    local key=${operands[0]:-} owner
+    local key=${operands[0]:-} client_name
     check_operands 1 1 NAME
     [[ $key =~ ^$address_pattern$ ]] || parse_name "$key"
     begin_on_server
     find_host "$key"
     if [ -z "$known_name" ]; then
-        owner=$(list_clients | awk -v address="$key" '$2 "" == address && !n++ { print $1 }')
-        [ -z "$owner" ] || find_host "$owner"
+        client_name=$(list_clients | awk -v address="$key" '$2 "" == address && !n++ { print $1 }')
+        [ -z "$client_name" ] || find_host "$client_name"
     fi
     if [ -z "$known_name" ]; then
         say "$key is not part of the cluster, or has been removed already."

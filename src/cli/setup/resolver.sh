@@ -4,7 +4,7 @@
 # host's own become marked comments there, which the local resolver follows and `disable` restores.
 
 resolv_conf=/etc/resolv.conf
-resolver_owner=$resolver_dir/owner # exists from the first change until the last is undone
+resolver_manager=$resolver_dir/owner # exists from the first change until the last is undone
 resolver_verified=$resolver_dir/verified
 resolver_name_servers=$resolver_dir/name-servers
 resolved_needs_reload=$resolver_dir/needs-reload # It outlasts an interrupted run.
@@ -124,10 +124,10 @@ rewrite() {
 add_block() { rewrite "$1" with_block "$1"; }
 remove_block() { [ ! -e "$1" ] || cmp -s "$1" <(without_block "$1") || rewrite "$1" without_block "$1"; }
 
-# ── the owner of resolv.conf ──
+# ── the manager of resolv.conf ──
 
 # Prints the program that manages resolv.conf. With "file", that is dhcpcd, dhclient or none.
-detect_owner() {
+detect_manager() {
     local origin
     origin=$(readlink -f $resolv_conf && without_block $resolv_conf | grep '^[#;]') || :
     if is_active systemd-resolved &&
@@ -201,7 +201,7 @@ with_dhcpcd_hook() {
     print_dhcpcd_hook
 }
 
-configure_owner() { # OWNER
+configure_manager() { # MANAGER
     if [ "$1" = resolved ]; then
         update_resolved_drop_in
         hide_networkd_servers
@@ -230,15 +230,15 @@ configure_owner() { # OWNER
     esac
 }
 
-# A package may be removed while systemd or the owner is not running, so their failures are ignored.
-reload_owner() { # OWNER
+# A package may be removed while systemd or the manager is not running, so their failures are ignored.
+reload_manager() { # MANAGER
     case $1 in
     resolved) reload_resolved || : ;;
     networkmanager) systemctl try-reload-or-restart NetworkManager || : ;;
     esac
 }
 
-restore_owner() { # OWNER
+restore_manager() { # MANAGER
     local file
     restore_networkd_servers
     rm -f $dhclient_hook $resolvconf_hook $openresolv_hook
@@ -250,7 +250,7 @@ restore_owner() { # OWNER
     remove_block $resolvconf_head
     remove_block "$(readlink -f $resolv_conf)"
     [ ! -L "$resolver_dir/link" ] || mv "$resolver_dir/link" $resolv_conf
-    reload_owner "$1"
+    reload_manager "$1"
 }
 
 # ── the switch ──
@@ -274,7 +274,7 @@ find_name_servers() {
 }
 
 switch_resolver() {
-    configure_owner "$(cat "$resolver_owner")"
+    configure_manager "$(cat "$resolver_manager")"
     put "$resolver_name_servers" 644 <<<"${name_servers[*]}"
 }
 
@@ -330,10 +330,10 @@ check_resolver_options() {
             "the service domain; see: rollcall doctor --snippet coredns"
     fi
     # An interrupted attempt may have broken the names, so enable_resolver undoes it before it checks them.
-    if [ ! -e "$resolver_owner" ] || [ -e "$resolver_verified" ]; then
+    if [ ! -e "$resolver_manager" ] || [ -e "$resolver_verified" ]; then
         check_verified_names
     fi
-    detect_owner >/dev/null
+    detect_manager >/dev/null
     need rollcalld rollcall-server-core
     need ip iproute2
 }
@@ -373,11 +373,11 @@ warn_without_own_servers() {
 # ── commands ──
 
 undo_resolver() {
-    [ -e "$resolver_owner" ] || return 0
+    [ -e "$resolver_manager" ] || return 0
     rm -f "$resolver_verified" "$resolver_dir/applied" "$resolver_name_servers" "$resolved_needs_reload"
-    restore_owner "$(cat "$resolver_owner")"
+    restore_manager "$(cat "$resolver_manager")"
     stop_local_resolver
-    rm "$resolver_owner"
+    rm "$resolver_manager"
     rmdir --ignore-fail-on-non-empty "$resolver_dir"
 }
 
@@ -387,11 +387,11 @@ undo_resolver_and_relay() {
 }
 
 enable_resolver() {
-    local status owner names
+    local status manager names
     status=$(ask_for_status 2>&1) || fail "cannot read the server's domains: $status"
     plan_resolver "$status"
-    owner=$(detect_owner)
-    if [ ! -e "$resolver_verified" ] || [ "$owner" != "$(cat "$resolver_owner")" ]; then
+    manager=$(detect_manager)
+    if [ ! -e "$resolver_verified" ] || [ "$manager" != "$(cat "$resolver_manager")" ]; then
         undo_resolver
     fi
     names="ns.${resolver_domains[0]} $(names_to_keep)"
@@ -399,18 +399,18 @@ enable_resolver() {
         on_failure=undo_resolver_and_relay
         ! is_active "$relay_unit" || on_failure=undo_resolver # Containers may still depend on it.
     fi
-    put "$resolver_owner" 644 <<<"$owner"
+    put "$resolver_manager" 644 <<<"$manager"
     start_local_resolver
     find_name_servers
     rm -f "$resolver_dir/applied"
     when_plan_changed switch_resolver
     verify_resolver "$names"
     on_failure=:
-    put "$resolver_verified" 644 <<<"$owner"
+    put "$resolver_verified" 644 <<<"$manager"
     warn_without_own_servers
 }
 
-is_resolver_enabled() { [ -e "$resolver_owner" ]; }
+is_resolver_enabled() { [ -e "$resolver_manager" ]; }
 
 # Follows a change of the servers or their domains. Nothing changes while they cannot be asked.
 refresh_resolver() {
