@@ -11,6 +11,7 @@ import pytest
 import redis
 
 import hosts
+from certificates import Authority
 from cli_process import CliProcess
 from listing import instance, listed, pairs
 from ports import free_port
@@ -312,3 +313,35 @@ def test_old_node_serves_what_the_name_has_chosen(mixed):
     new.call("DEREGISTER", "web", "b")
     wait_served(both, "web", CHANGING)
     assert_nothing_was_rejected(both)
+
+
+def test_an_old_node_accepts_the_authors_of_drains_and_holds(mixed, tmp_path):
+    old, new = mixed["old"], mixed["new"]
+    secret = new.cli("-s", f"unix:{new.unix_path}", "token", "create", "boss", "admin", "--yes").stdout.strip()
+    token = tmp_path / "token"
+    token.write_text(secret)
+    token.chmod(0o600)
+    writer = new.redis_unix(password=secret)
+    for line in ("REGISTER web 10.0.0.1 80 ID a", "REGISTER web 10.0.0.2 80 ID b", "REGISTER web 10.0.0.3 80 ID c",
+                 "DRAIN web a", "DEREGISTER web b HOLD 1h", "HOST 10.0.0.3 DRAIN"):
+        writer.execute_command(*line.split())
+    old.wait_log("event=host_drained")
+    rows = json.loads(old.cli("--token-file", token, "ls", "web", "--json").stdout)
+    assert {row["id"]: row["state"] for row in rows} == {"a": "draining", "c": "maintenance"}
+    with pytest.raises(redis.ResponseError, match="blocked"):
+        old.redis_unix(password=secret).execute_command("REGISTER", "web", "10.0.0.2", 80, "ID", "b")
+
+
+def test_old_node_presents_its_certificate(cluster, programs, tmp_path):
+    ca = Authority(tmp_path, "ca")
+    c = cluster(nodes=0)
+    for release in "old", "new":
+        pem, key = ca.issue(tmp_path / release, usage="serverAuth")
+        node = c.add(release, programs=programs[release],
+                     options={"registry.tls_cert": pem, "registry.tls_key": key, "registry.tls_ca": ca.pem})
+        node.redis_unix().execute_command("REGISTER", "web", f"10.0.0.{len(c)}", 80, "ID", release)
+    c.wait_answer("web", ["10.0.0.1", "10.0.0.2"])
+    for node, peer in zip(c, ("new", "old")):
+        assert node.redis_unix().execute_command("RENEW", "web", peer) > 0
+        assert "rejected the handshake" not in node.log()
+        node.wait_log(f"event=node_connected node={peer}")
