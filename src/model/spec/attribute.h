@@ -80,7 +80,7 @@
 
 /* Attributes that only the server sets. They are stored, but no interface accepts them. */
 #define INTERNAL_ATTRIBUTES(ONE) \
-    ONE(KEEPER, keeper, "", "", NULL, "TOKEN@HOST of a client whose silence makes the server probe the instance", \
+    ONE(KEEPER, keeper, "", "", NULL, "TOKEN@HOST of a client; the server probes the instance while it is silent", \
         .type = ATTR_STRING, .max = KEEPER_MAX, .is_internal = true) \
     ONE(SILENT, silent, "", "", NULL, "set while that client is silent: checked, probed (by TCP) or unprobed", \
         .type = ATTR_STRING, .max = sizeof(SILENT_UNPROBED), .is_internal = true) \

@@ -26,7 +26,7 @@ uint64_t instance_state_end_ms(const struct instance *i)
     return UINT64_MAX;
 }
 
-/* Returns when a registered instance expires, or its flap suppression, its retention or its RENEW_TIMEOUT ends, or its
+/* Returns when a registered instance expires, or its flap suppression, its lost state or its RENEW_TIMEOUT ends, or its
  * client counts as silent. While the quota postpones its recovery, it is looked at regularly. */
 static uint64_t timeout_ms(const struct entry *e, uint64_t now_ms)
 {
