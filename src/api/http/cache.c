@@ -67,6 +67,7 @@ uint64_t http_cache_version(const struct service *s, uint64_t index)
     uint64_t version = hash_mix(index, HASH_C1);
     if (s == NULL)
         return version;
+    version = hash_mix(version ^ s->policy.answer, HASH_C1); /* A reload changes it without a new revision. */
     return hash_mix(version ^ s->check_changes, HASH_C2);
 }
 

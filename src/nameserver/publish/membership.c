@@ -1,4 +1,4 @@
-/* Says what a DNS name has of one instance, for LIST and EXPLAIN. It asks the rules that workers apply
+/* Says what a DNS name has of one instance, for LIST, EXPLAIN and Consul's API. It asks the rules that workers apply
  * (nameserver/answer), but of the latest members and policy, which may not be published yet. The result therefore
  * always agrees with the states that a client reads with it. */
 #include "nameserver/publish/private.h"
@@ -112,14 +112,16 @@ enum served_reason publish_lookup_reason(const struct publisher *p, const struct
     return judge(p, i, name->at.list, rules, name->is_all || name->is_peers).reason;
 }
 
-bool publish_tag_serves(const struct publisher *p, const struct instance *i, const char *tag)
+struct publish_membership publish_tagged(const struct publisher *p, const struct instance *i, const char *tag)
 {
     char label[TAG_MAX + 1];
+    const struct pub_name *head = i->service->publish;
     const struct pub_name *n = NULL;
-    if (i->service->publish != NULL && strlen(tag) < sizeof(label))
-        n = pub_name_find(p, i->service->publish, NAME_LABEL, tag_fold(tag, label));
-    const struct served_name name = pub_served_name(n != NULL ? pub_latest_list(n) : NULL, i->service);
-    return served_rules[instance_reason(i, name)].is_served;
+    if (head != NULL && tag != NULL && strlen(tag) < sizeof(label))
+        n = pub_name_find(p, head, NAME_LABEL, tag_fold(tag, label));
+    if (n == NULL)
+        n = head;
+    return judge(p, i, n != NULL ? pub_latest_list(n) : NULL, (struct served_name){0}, false);
 }
 
 bool publish_would_choose(const void *publisher, const struct instance *i, enum grade grade)

@@ -173,8 +173,9 @@ struct publish_membership {
 /* Describes the instance in one of its listed names. `label` is the listed_label of `name`. */
 struct publish_membership publish_listed(const struct publisher *p, const struct instance *i, size_t name,
                                          const char *label);
-/* Returns whether the name of one of the instance's tags serves it. If the tag has no name, the service's decides. */
-bool publish_tag_serves(const struct publisher *p, const struct instance *i, const char *tag);
+/* Describes the instance in the name of one of its tags, or in the service's if `tag` is NULL or has no name. It does
+ * not matter whether the name is hidden from DNS, and is_published is not set. */
+struct publish_membership publish_tagged(const struct publisher *p, const struct instance *i, const char *tag);
 registry_names_fn publish_would_choose; /* Its `arg` is the publisher. */
 
 /* Turns a lower-case name in this cluster's own subdomain, such as web.dc1.DOMAIN, into web.DOMAIN. Returns false, and

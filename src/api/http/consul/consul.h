@@ -22,7 +22,7 @@ enum http_outcome consul_list(struct http_call *call, uint64_t index, const stru
  * queries and caches the response. */
 enum http_outcome consul_list_instances(struct http_call *call, const struct http_list_kind *kind);
 /* The `next` callback for a list of a service's instances. With ?near, the list takes two passes: the named node's
- * instances, then the rest. Returns the service again after the first of these, and otherwise NULL. */
+ * instances, then the rest. Returns the service again after the first of each such pair, and otherwise NULL. */
 struct service *consul_next_pass(struct http_call *call, struct json *j);
 /* Returns true if the current pass must list the instance. Without ?near, that is every instance. */
 bool consul_is_in_pass(const struct http_call *call, const struct instance *i);
@@ -31,6 +31,8 @@ uint64_t consul_index(const struct http_server *s, const struct service *service
 const char *consul_status(enum check_status status); /* "passing", "warning" or "critical" */
 /* Returns CHECK_CRITICAL exactly if the name lacks the instance. That is the name of ?tag, or else the service's. */
 enum check_status consul_served_status(const struct http_call *call, const struct instance *i);
+/* Returns whether that name has the instance only in its SRV records, for a client without a region. */
+bool consul_is_standby(const struct http_call *call, const struct instance *i);
 /* Returns the status that the instance's state implies. The agent's endpoints, which are about no name, show this. */
 enum check_status consul_own_status(const struct instance *i);
 

@@ -5,12 +5,34 @@
 
 /* ── the instances of a service ── */
 
+static bool wants_passing(const struct http_call *call)
+{
+    const char *passing = http_param(call, "passing");
+    return passing != NULL && http_parse_bool(passing) != 0; /* An empty value means true. */
+}
+
+/* Returns true for ?passing, unless next_pass has started the list again. */
+static bool omits_standbys(const struct http_call *call)
+{
+    unsigned n_passes = http_param(call, "near") != NULL ? 2 : 1;
+    return wants_passing(call) && call->list_pass < n_passes;
+}
+
+/* Repeats an empty list with the standbys, because the request may exclude all active instances: by a filter, by a
+ * second tag, or for their warnings. */
+static struct service *next_pass(struct http_call *call, struct json *j)
+{
+    if (!j->has_member && omits_standbys(call))
+        return registry_service(call->server->deps->registry, call->args[0]);
+    return consul_next_pass(call, j);
+}
+
 /* Applies ?passing, ?tag, ?node-meta and ?near. */
 static bool is_selected(const struct http_call *call, const struct instance *i)
 {
-    const char *passing = http_param(call, "passing");
-    bool must_pass = passing != NULL && http_parse_bool(passing) != 0; /* An empty value means true. */
-    if (must_pass && consul_served_status(call, i) != CHECK_PASSING)
+    if (wants_passing(call) && consul_served_status(call, i) != CHECK_PASSING)
+        return false;
+    if (omits_standbys(call) && consul_is_standby(call, i))
         return false;
     return consul_has_tags(call, i) && consul_has_node_meta(call, i) && consul_is_in_pass(call, i);
 }
@@ -45,7 +67,7 @@ enum http_outcome consul_health_service(struct http_call *call)
     const char *passing = http_param(call, "passing");
     if (!cstr_is_empty(passing) && http_parse_bool(passing) < 0)
         return http_fail(call, 400, "Invalid value for ?passing: \"%.40s\"; use true or false", passing);
-    static const struct http_list_kind kind = {.bracket = '[', .instance = write_entry, .next = consul_next_pass};
+    static const struct http_list_kind kind = {.bracket = '[', .instance = write_entry, .next = next_pass};
     return consul_list_instances(call, &kind);
 }
 

@@ -71,14 +71,14 @@ bool consul_is_in_pass(const struct http_call *call, const struct instance *i)
         is_near = consul_is_on_agent(call, i);
     else
         is_near = consul_is_on_node(call->server, i, near);
-    if (call->list_pass == 0)
+    if (call->list_pass % 2 == 0)
         return is_near;
     return !is_near;
 }
 
 struct service *consul_next_pass(struct http_call *call, struct json *j)
 {
-    if (call->list_pass > 0 || http_param(call, "near") == NULL)
+    if (call->list_pass % 2 == 1 || http_param(call, "near") == NULL)
         return NULL;
     return registry_service(call->server->deps->registry, call->args[0]);
 }
@@ -123,13 +123,21 @@ enum check_status consul_own_status(const struct instance *i)
     return status_if(i, instance_state_is_healthy(i->state));
 }
 
+static struct publish_membership membership_of(const struct http_call *call, const struct instance *i)
+{
+    return publish_tagged(call->server->deps->publisher, i, http_param(call, "tag"));
+}
+
 enum check_status consul_served_status(const struct http_call *call, const struct instance *i)
 {
     if (instance_grade(i) == GRADE_UP || i->is_unresolved) /* Consul does not care whether a host name resolves. */
         return consul_own_status(i);
-    const char *tag = http_param(call, "tag");
-    return status_if(i,
-                     tag != NULL ? publish_tag_serves(call->server->deps->publisher, i, tag) : instance_is_served(i));
+    return status_if(i, served_rules[membership_of(call, i).reason].is_served);
+}
+
+bool consul_is_standby(const struct http_call *call, const struct instance *i)
+{
+    return membership_of(call, i).records == LISTED_SRV;
 }
 
 /* ── nodes ── */

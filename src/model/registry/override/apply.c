@@ -248,8 +248,10 @@ static int refresh_answer(struct registry *r, struct service_entry *s, struct ef
     int rc = effects_reserve(out, 1, 0);
     if (rc != 0)
         return rc;
-    if (service_exists(&s->pub))
+    if (service_exists(&s->pub)) {
+        s->pub.revision = r->revision; /* The mode decides about standbys, so blocking queries must return. */
         service_changed(r, s, CHANGE_POLICY, out);
+    }
     s->is_answer_dirty = false;
     return 0;
 }
