@@ -369,6 +369,19 @@ static uint64_t await_request(void)
     return fake_now_ms - start_ms;
 }
 
+/* Waits until the import has closed its socket. If the socket's watcher could not be allocated, only a timer makes
+ * libcurl read the response, so the clock must then move. */
+static void await_close(void)
+{
+    while (find_client_port() != 0) {
+        (void)poll(NULL, 0, NETWORK_MS);
+        settle();
+        if (find_client_port() != 0)
+            fake_now_ms = virtual_timers_next_ms();
+        settle();
+    }
+}
+
 /* Responds to the next request, and returns when the import has dealt with that. */
 static void respond(int status, const char *header, const char *body)
 {
@@ -380,12 +393,13 @@ static void respond(int status, const char *header, const char *body)
     for (size_t i = 0; i < response.len; i++)
         if (response.data[i] == '\'')
             response.data[i] = '"';
-    for (size_t n_sent = 0; find_client_port() != 0; settle()) {
+    for (size_t n_sent = 0; n_sent < response.len && find_client_port() != 0; settle()) {
         ssize_t n = send(consul.connection, response.data + n_sent, response.len - n_sent, MSG_DONTWAIT | MSG_NOSIGNAL);
         n_sent += (size_t)MAX(n, 0);
         if (n_sent == response.len)
             shutdown(consul.connection, SHUT_WR);
     }
+    await_close();
     hang_up();
     buf_fini(&response);
 }
