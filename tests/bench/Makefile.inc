@@ -90,6 +90,12 @@ bench-failover: rollcalld rollcall rollcall-agent
 	$(srcdir)/tests/lib/peers "$(PEERS)" consul
 	ROLLCALL_TEST_PEERS="$(PEERS)" unshare --pid --mount-proc --fork --kill-child -- $(bench_run) failover virtual
 
+# Requires root, and fails if a case misses its limit. EVERYDAY_FLAGS takes options of tests/bench/run.
+.PHONY: bench-everyday
+bench-everyday: rollcalld rollcall rollcall-agent
+	$(srcdir)/tests/lib/peers "$(PEERS)" consul
+	ROLLCALL_TEST_PEERS="$(PEERS)" unshare --pid --mount-proc --fork --kill-child -- $(bench_run) everyday $(EVERYDAY_FLAGS)
+
 .PHONY: bench-paths
 bench-paths: rollcalld $(bench_tools)
 	$(bench_run) paths

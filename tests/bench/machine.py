@@ -24,6 +24,14 @@ class Failure(Exception):
     """An error that aborts a benchmark."""
 
 
+class MissedLimit(Failure):
+    """A result that fails the run, once the report section `text` has been written."""
+
+    def __init__(self, message, text):
+        super().__init__(message)
+        self.text = text
+
+
 def choose_cores():
     """Selects one core for the server and one for the load from this process's affinity mask."""
     global SERVER_CORE, LOAD_CORE

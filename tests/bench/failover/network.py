@@ -54,5 +54,5 @@ class Network:
 
 def start_logged(host, program, *args):
     """Starts a daemon with its output in the host's directory."""
-    with open(host.directory / f"{program}.log", "ab") as log:
+    with open(host.directory / f"{Path(program).name}.log", "ab") as log:
         return host.start(program, *args, stdout=log, stderr=log)

@@ -32,8 +32,8 @@ class Rollcall:
     # the TCP check look as fast as the HTTP check.
     SPECS = {HTTP: "http://:{port}/", HTTPS: "https://:443/ insecure=yes", GRPC: "grpc://:50051", TCP: "tcp://:5432"}
 
-    def __init__(self, network, cleanup, config=None):
-        self.network, self.cleanup, self.config = network, cleanup, config
+    def __init__(self, network, cleanup, config=None, programs=None):
+        self.network, self.cleanup, self.config, self.programs = network, cleanup, config, programs
         self.nodes = {}
         self.start()
         self.name_servers = list(self.nodes)
@@ -45,7 +45,7 @@ class Rollcall:
         options = {"registry.insecure": "yes", "registry.lease_default": None, "server.sandbox": None,
                    "forward.upstreams": "", **options}
         node = Server(dev=False, dns=f"{host.address}:53", registry=f"{host.address}:5380", http="", options=options,
-                      config=self.config, through=host.wrapper)
+                      config=self.config, through=host.wrapper, programs=self.programs)
         self.cleanup.callback(node.clean)
         with host:
             node.start()
@@ -95,21 +95,26 @@ class RollcallAgents:
 
     def __init__(self, base):
         self.base, self.title, self.name_servers = base, f"{base.title}, agent", base.name_servers
-        addresses = ",".join(f"{host.address}:5380" for host in self.name_servers)
         for host in base.network.backends:
             self.directory(host).mkdir(mode=0o755)
-            start_logged(host, os.environ["ROLLCALL"], "agent", "--server", addresses, "--address", host.address,
-                         "--engine", "none", "--services", self.directory(host))
+            self.start(host)
+
+    def start(self, host):
+        addresses = ",".join(f"{server.address}:5380" for server in self.name_servers)
+        start_logged(host, os.environ["ROLLCALL"], "agent", "--server", addresses, "--address", host.address,
+                     "--engine", "none", "--services", self.directory(host))
 
     def directory(self, host):
         return host.directory / f"services-{len(self.name_servers)}"
 
     def register(self, host, check, is_new, port=80):
-        service = {"name": self.service(check), "port": port, "check": Rollcall.SPECS[check].format(port=port)}
+        self.write(host, {"name": self.service(check), "port": port, "check": Rollcall.SPECS[check].format(port=port)})
+
+    def write(self, host, service):
         draft = self.directory(host) / ".draft"
         draft.write_text(json.dumps({"service": service}))
         draft.chmod(0o644)
-        draft.rename(self.directory(host) / f"{check}.json")
+        draft.rename(self.directory(host) / f"{service['name']}.json")
 
     def drain(self):
         subject, service = self.base.network.subject, self.service(HTTP)
@@ -139,10 +144,13 @@ class ConsulAgents:
         server = self.network.consul_host
         servers.wait_for("the Consul server", lambda: self.poll(server, "status/leader"))
         for host in self.network.backends:
-            # With retry_join, an agent's first synchronization fails, and it withholds check results for 15 s or more.
-            self.start(host, {"start_join": [server.address]})
+            self.start_client(host)
         for host in self.network.backends:
             servers.wait_for("a Consul agent", lambda h=host: self.poll(h, "status/leader"))
+
+    def start_client(self, host):
+        # With retry_join, an agent's first synchronization fails, and it withholds check results for 15 s or more.
+        self.start(host, {"start_join": [self.network.consul_host.address]})
 
     @staticmethod
     def start(host, settings):

@@ -10,6 +10,16 @@ TIMEOUT_S = 1
 EDNS = b"\0" + struct.pack("!HHIH", 41, 1232, 0, 0)  # Without EDNS, Consul returns at most three addresses.
 
 
+def address_query(name):
+    labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
+    return struct.pack("!6H", 0, 0x0100, 1, 0, 0, 1) + labels + b"\0" + struct.pack("!HH", 1, 1) + EDNS
+
+
+def address_record(address):
+    """Returns the RDLENGTH and RDATA of an A record."""
+    return b"\0\4" + socket.inet_aton(address)
+
+
 class Watcher:
     """Queries one name from `client` 20 times a second. `samples` has (Unix time, backend hosts in the response)."""
 
@@ -18,9 +28,8 @@ class Watcher:
             self.socket = socket.socket(type=socket.SOCK_DGRAM)
         self.socket.settimeout(TIMEOUT_S)
         self.socket.connect((server.address, 53))
-        labels = b"".join(bytes([len(label)]) + label.encode() for label in name.split("."))
-        self.query = struct.pack("!6H", 0, 0x0100, 1, 0, 0, 1) + labels + b"\0" + struct.pack("!HH", 1, 1) + EDNS
-        self.records = {host: b"\0\4" + socket.inet_aton(host.address) for host in backends}  # RDLENGTH and RDATA
+        self.query = address_query(name)
+        self.records = {host: address_record(host.address) for host in backends}
         self.server, self.samples = server, []
         self.ended = threading.Event()
         self.thread = threading.Thread(target=self.run)

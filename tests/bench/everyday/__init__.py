@@ -1,0 +1,84 @@
+"""Counts the requests that fail during everyday events, with rollcall and with Consul. Requires root.
+
+    cases      the schedules and their limits     trial      one run, with real probes and DNS
+    model      backends and requests              summary    the verdict and the tables
+    systems    rollcall and Consul
+
+docs/design/benchmarks.md explains the method."""
+
+import os
+import resource
+import tempfile
+from collections import namedtuple
+from functools import partial
+from pathlib import Path
+
+import hosts
+import machine
+import servers
+import tools
+from failover import verify_choices
+from failover.systems import Rollcall, RollcallCluster
+
+from . import trial
+from .cases import CASES, Schedule
+from .summary import BASELINE, CONSUL, OURS, Summary
+from .systems import AgentChecks, ConsulChecks, ServerChecks
+
+TITLE = "Everyday events"
+DEFAULTS = {"pairs": 2, "seconds": 120, "seed": 1, "cases": tuple(CASES)}
+QUICK = {"pairs": 1, "seconds": 3}
+PREPARATION_S = 40  # for the progress output
+
+# start(network, cleanup) returns the system. `needs` is a program that may not be installed.
+Column = namedtuple("Column", "title kind start needs", defaults=(None,))
+
+
+def choose_columns(args, progress):
+    known = {
+        "server": Column("server", OURS, partial(ServerChecks, Rollcall, args.build)),
+        "agent": Column("agents", OURS, partial(AgentChecks, Rollcall, args.build)),
+        "cluster": Column("cluster", OURS, partial(ServerChecks, RollcallCluster, args.build), "etcd"),
+        "cluster-agent": Column("cluster, agents", OURS, partial(AgentChecks, RollcallCluster, args.build), "etcd"),
+        "consul-2s": Column("Consul 2 s", CONSUL, partial(ConsulChecks, "2s"), "consul"),
+        "consul-10s": Column("Consul 10 s", CONSUL, partial(ConsulChecks, "10s"), "consul"),
+    }
+    verify_choices("system", args.systems or (), known)
+    columns = {}
+    for key in args.systems or known:
+        column = known[key]
+        if column.needs is None or tools.find(column.needs):
+            columns[key] = column
+        elif args.systems:
+            raise machine.Failure(f"{key} needs {column.needs}, which is not installed")
+        else:
+            progress.say(f"everyday: {key} is left out, because {column.needs} is not installed")
+    if args.baseline:
+        build = os.path.abspath(args.baseline)
+        columns["baseline"] = Column(servers.version(build), BASELINE, partial(ServerChecks, Rollcall, build))
+    return columns
+
+
+def run(args, directory, progress):
+    """Returns the report section, or raises MissedLimit with it."""
+    if reason := hosts.skip_reason():
+        raise machine.Failure(reason)
+    verify_choices("case", args.cases, CASES)
+    columns = choose_columns(args, progress)
+    os.environ.update(ROLLCALLD=os.path.join(args.build, "rollcalld"), ROLLCALL=os.path.join(args.build, "rollcall"))
+    _, max_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max_files, max_files))  # Every backend has its own sockets.
+
+    outcomes = []
+    progress.plan(args.pairs * (args.seconds + PREPARATION_S))
+    for number in range(args.pairs):
+        progress.step(f"everyday: run {number + 1} of {args.pairs}", args.seconds + PREPARATION_S)
+        schedules = [Schedule(key, size, args.seconds, args.seed + number)
+                     for key in args.cases for size in CASES[key].sizes]
+        with tempfile.TemporaryDirectory(dir=directory) as own:
+            outcomes.append(trial.run(columns, schedules, args.seconds, Path(own)))
+    summary = Summary(columns, outcomes)
+    missed = summary.missed_cases()
+    if missed and not args.quick:
+        raise machine.MissedLimit(f"everyday: too many requests failed in {', '.join(missed)}", summary.text(args))
+    return summary.text(args)

@@ -1,0 +1,150 @@
+"""What happens to the backends. To add a case, write a function that fills in a Schedule, and add a row to CASES."""
+
+import math
+import random
+from collections import namedtuple
+from functools import partial
+
+from .model import (BROKEN, CAPACITY_PER_S, POWERED_OFF, STOPPED, TOO_MANY_REQUESTS, UNAVAILABLE, UNHEALTHY, WORKING,
+                    State)
+
+SIZES = (3, 4, 10)
+# `load` is a share of the capacity of all instances. `limit` is in percent of the requests; None accepts any result.
+Case = namedtuple("Case", "title fill load limit sizes", defaults=(SIZES,))
+
+
+class Schedule:
+    """One case for one number of instances. Instances are numbers, and times are seconds from the start."""
+
+    def __init__(self, key, size, seconds, seed):
+        self.key, self.size, self.seconds = key, size, seconds
+        self.name = f"{key}-{size}"
+        self.seed = f"{seed} {self.name}"
+        self.random = random.Random(self.seed)
+        self.all = range(size)
+        self.most = range(round(0.7 * size))
+        self.initial = [WORKING] * size
+        self.changes = []                  # (time, instance, state)
+        self.loads = {0: CASES[key].load}  # {time from which it applies: load}
+        self.counted = (0, seconds)        # the period in which requests count
+        self.reports_overload = False      # whether /healthz fails while a backend sheds requests
+        self.has_primary = False           # whether clients ask for the instance that passes a tag check
+        CASES[key].fill(self)
+
+    def set(self, at, instances, state):
+        self.changes += [(at, instance, state) for instance in instances if at < self.seconds]
+
+    def during(self, at, seconds, instances, state):
+        self.set(at, instances, state)
+        self.set(at + seconds, instances, WORKING)
+
+    def every(self, seconds):
+        """Returns the start of each period, delayed at random so that events are not in step with the probes."""
+        return [at + self.random.uniform(0, 2) for at in range(0, math.ceil(self.seconds), seconds)]
+
+    def loses_power(self, instance):
+        return any(changed == instance and not state.has_power for _, changed, state in self.changes)
+
+    def arrivals(self):
+        """Yields the times of the requests without end: a Poisson process that is the same in every call."""
+        gaps = random.Random(f"{self.seed} arrivals")
+        starts = sorted(self.loads)
+        for at, end in zip(starts, [*starts[1:], math.inf]):
+            per_s = self.loads[at] * self.size * CAPACITY_PER_S
+            while (at := at + gaps.expovariate(per_s)) < end:
+                yield at
+
+
+def bad_reload(schedule):
+    for at in schedule.every(60):
+        for instance in schedule.most:
+            schedule.during(at + schedule.random.uniform(0, 4), 40, [instance], BROKEN)
+
+
+def blue_green(schedule):
+    old, new = schedule.all[::2], schedule.all[1::2]
+    for at in schedule.every(40):
+        schedule.set(at, new, WORKING)
+        schedule.set(at + 5, old, UNHEALTHY)
+        schedule.set(at + 10, old, BROKEN)
+        old, new = new, old
+
+
+def partial_failure(schedule):
+    schedule.set(0, schedule.most, State(errors=0.8, health_errors=0.8))
+
+
+def overload(schedule):
+    schedule.reports_overload = True
+
+
+def lost_instance(schedule):
+    schedule.reports_overload = True
+    schedule.during(5, 20, [0], STOPPED)
+    schedule.counted = (35, schedule.seconds)
+
+
+def flaky_check(schedule):
+    schedule.set(0, schedule.all, State(health_errors=0.6))
+
+
+def false_alarm(schedule):
+    schedule.during(5, 20, schedule.most, UNHEALTHY)
+    schedule.counted = (5, 35)
+
+
+def after_overload(schedule):
+    schedule.reports_overload = True
+    schedule.loads[30] = 0.2
+    schedule.set(35, [0], BROKEN)
+    schedule.counted = (35, 75)
+
+
+def rolling(schedule):
+    for start in schedule.every(max(60, 15 * schedule.size)):
+        for instance in schedule.all:
+            at = start + 15 * instance
+            schedule.set(at, [instance], STOPPED)
+            schedule.during(at + 2, 8, [instance], BROKEN)
+
+
+def crash_loop(schedule):
+    for at in schedule.every(12):
+        schedule.during(at, 5, [0], STOPPED)
+
+
+def reboot(schedule):
+    for at in schedule.every(60):
+        schedule.set(at + 5, [0], POWERED_OFF)
+        schedule.during(at + 30, 5, [0], STOPPED)
+
+
+def switchover(standby_status, schedule):
+    standby = State(errors=1, role_status=standby_status)
+    schedule.has_primary = True
+    schedule.initial[1:] = [standby] * (schedule.size - 1)
+    for number, at in enumerate(schedule.every(30)):
+        schedule.set(at + 10, [number % schedule.size], standby)
+        schedule.set(at + 10, [(number + 1) % schedule.size], WORKING)
+
+
+CASES = {
+    "bad-reload": Case("Bad reload on most", bad_reload, load=0.2, limit=6),
+    "blue-green": Case("Blue/green through `/healthz`", blue_green, load=0.2, limit=1),
+    "partial-failure": Case("Most fail 80 % of requests", partial_failure, load=0.2, limit=20),
+    "load-95": Case("Load 95 %", overload, load=0.95, limit=8),
+    "load-110": Case("Load 110 %", overload, load=1.1, limit=16),
+    "load-150": Case("Load 150 %", overload, load=1.5, limit=45),
+    "lost-instance": Case("Load 80 %, from 10 s after a lost instance returns", lost_instance, load=0.8, limit=1),
+    "flaky-check": Case("Only `/healthz` fails, 60 % of the time on all", flaky_check, load=0.6, limit=10),
+    "false-alarm": Case("Only `/healthz` fails, on most, for 20 s", false_alarm, load=0.8, limit=None),
+    "after-overload": Case("One breaks 5 s after an overload", after_overload, load=1.1, limit=None),
+    # These limits allow each event the time in docs/health-checks.md, or 4 s for a tag, and 1 s for the DNS cache.
+    "rolling": Case("Rolling deployment", rolling, load=0.4, limit=6),
+    "rolling-pair": Case("Rolling deployment of two instances", rolling, load=0.4, limit=6, sizes=(2,)),
+    "crash-loop": Case("One is in a crash loop", crash_loop, load=0.4, limit=10),
+    "reboot": Case("One host reboots", reboot, load=0.4, limit=5),
+    "switchover-503": Case("Switchover, standbys answer 503", partial(switchover, UNAVAILABLE), load=0.05, limit=17),
+    "switchover-429": Case("Switchover, standbys answer 429", partial(switchover, TOO_MANY_REQUESTS), load=0.05,
+                           limit=17),
+}
