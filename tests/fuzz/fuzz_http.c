@@ -33,7 +33,7 @@ static void check_ids(struct http_fixture *w)
             const struct instance *i = CONTAINER_OF(at, struct instance, link);
             must(http_ids_service(&(struct http_call){.server = &w->server}, consul_node_name(&w->server, i),
                                   http_service_id(i, id)) != NULL);
-            for (uint16_t k = 0; k < http_n_checks(i); k++)
+            for (uint16_t k = 0; k < instance_n_check_specs(i); k++)
                 must(http_ids_check(&(struct http_call){.server = &w->server}, consul_node_name(&w->server, i),
                                     http_check_id(i, k, id), &check) != NULL);
         }

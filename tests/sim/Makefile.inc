@@ -13,6 +13,7 @@ TESTS += $(sim_tests)
 slow_tests += \
 	tests/sim/test_cluster$(EXEEXT) \
 	tests/sim/test_cluster_failover$(EXEEXT) \
+	tests/sim/test_everyday$(EXEEXT) \
 	tests/sim/test_failover$(EXEEXT) \
 	tests/sim/test_names_random$(EXEEXT) \
 	tests/sim/test_registry_random$(EXEEXT) \
@@ -71,7 +72,10 @@ tests_sim_test_cluster_scenarios_LDADD = $(PURE_LIBS)
 # What names contain while hosts, backends, networks and servers fail; see tests/sim/world.h
 world_sources = $(node_sources) $(dns_fixture) tests/sim/world.c tests/sim/world.h tests/sim/world_client.c \
 	tests/sim/world_private.h tests/sim/world_server.c
-world_libs = libagent.a $(CLIENT_LIBS) libbase_io.a $(PURE_LIBS)
+world_libs = libagent.a $(CLIENT_LIBS) libbase_io.a $(PURE_LIBS) -lm
+tests_sim_test_everyday_SOURCES = tests/sim/test_everyday.c tests/sim/everyday.c tests/sim/everyday.h \
+	tests/sim/requests_judge.c tests/sim/requests_judge.h $(world_sources)
+tests_sim_test_everyday_LDADD = $(world_libs)
 tests_sim_test_names_SOURCES = tests/sim/test_names.c tests/sim/expect.c tests/sim/expect.h $(world_sources)
 tests_sim_test_names_LDADD = $(world_libs)
 tests_sim_test_names_random_SOURCES = tests/sim/test_names_random.c tests/sim/names_judge.c tests/sim/names_judge.h \

@@ -89,7 +89,7 @@ static void trace_request(struct lone_node *n, const struct peer_address *to, co
     case PEER_STATE:
         trace(&n->trace, TOPIC_SEND, "%s: state %s/%s %s at %s%s%s", to->node, q->service, q->id, status,
               lone_node_format_revision(n, q->value, text), q->finding != 0 ? ", " : "",
-              q->finding != 0 ? finding_rules[q->finding].name : "");
+              q->finding != 0 ? finding_rules[finding_of_number(q->finding)].name : "");
         break;
     case PEER_FAILED:
         trace(&n->trace, TOPIC_SEND, "%s: %s is %s", to->node, q->id, q->value != 0 ? "offline" : "failing");

@@ -33,19 +33,10 @@ static const struct known_error known_errors[] = {
     {817, "web", DEAD_BESIDE_WORKING, 52, 58},
     {817, "v1.web", DEAD_BESIDE_WORKING, 52, 58},
     {849, "web", DEAD_BESIDE_WORKING, 36, 39},
-    {849, "v1.web", DEAD_BESIDE_WORKING, 36, 39},
-
-    /* Two of three instances fail, so the name has them all. One recovers from its hang, but stays doubtful until the
-     * probe that met the hang has timed out. */
-    {755, "v1.web", DEAD_BESIDE_WORKING, 61, 69},
 
     /* In the remaining schedules, a stranger passes the probes of a dead host whose address is not known to be vacant.
      *
-     * etcd returns for half a second between two outages. The owner writes the instance, which restarts the overlay's
-     * count towards vacancy. */
-    {130, "v2.web", STRANGER_SERVED, 60, 106},
-
-    /* etcd is full. The overlay's count begins only when a write has failed, 2 s after the last renewal. */
+     * etcd is full. The overlay's count begins only when a write has failed, 2 s after the last renewal. */
     {819, "web", STRANGER_SERVED, 40, 97},
     {819, "v2.web", STRANGER_SERVED, 40, 97},
 

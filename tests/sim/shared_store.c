@@ -171,6 +171,7 @@ static void commit(struct pending *p)
         row.owner = op->remote_owner != NULL ? (unsigned)(op->remote_owner - m->nodes[p->node].others) : p->node;
         row.state = op->state;
         row.finding = op->finding;
+        row.evidence = op->evidence;
         row.drains = op->drains;
         row.has_passed = op->has_passed;
     } else if (op->hold_ms != 0) {
@@ -204,6 +205,7 @@ static void replicate_row(struct node *n, unsigned id, const struct row *row)
         .spec = row->spec,
         .state = row->state,
         .finding = row->finding,
+        .evidence = row->evidence,
         .drains = row->drains,
         .has_passed = row->has_passed,
         .hold_ms = row->blocked_until_ms != 0 ? remaining_ms : 0,

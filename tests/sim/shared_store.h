@@ -22,6 +22,7 @@ struct row {
     unsigned owner;
     uint64_t blocked_until_ms; /* End of the re-registration block stored for this id, or 0 if there is none. */
     uint8_t state, finding, reason;
+    struct stored_evidence evidence;
     uint32_t drains; /* enum drain */
     bool has_passed;
 };

@@ -382,7 +382,7 @@ static void run_features(void)
     const struct node_list *list = cluster_nodes(node.cluster);
     struct buf text = {0};
     buf_printf(&text, " level %" PRIu32, nodes_feature_level(list));
-    print_flag(&text, nodes_may_use(list, FEATURE_BASELINE), "baseline");
+    print_flag(&text, nodes_may_use(list, FEATURE_EVIDENCE), "evidence");
     print_result(&text);
 }
 
@@ -866,7 +866,7 @@ static void run_from(void)
     } else {
         q.status = (uint8_t)check_status_parse(words[4]);
         q.value = lone_node_parse_revision(&node, words[5]);
-        q.finding = finding_parse(words[6]);
+        q.finding = finding_rules[finding_parse(words[6])].number;
     }
     if (strchr(words[3], '/') != NULL) {
         q.service = names.service;

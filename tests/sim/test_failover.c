@@ -379,14 +379,15 @@ static void closed_connections_cause_few_probes(void **state)
     assert_int_equal(f.n_removals, 0);
 }
 
-static void failing_instances_stay_if_they_are_the_majority(void **state)
+static void failing_majority_stays_unless_it_responds_with_errors(void **state)
 {
     static const enum fault faults[] = {HANG, DROP, ERROR_STATUS};
     for (unsigned seed = 0; seed < RUNS; seed++) {
         unsigned n = 1 + seed % 7;
         begin(seed, n, HTTP);
         unsigned n_failing = 1 + seed / 7 % n;
-        assert_int_equal(count_fast_removals(n_failing, faults[seed % 3]), 2 * n_failing <= n ? n_failing : 0);
+        bool do_leave = faults[seed % 3] == ERROR_STATUS ? n_failing < n : 2 * n_failing <= n;
+        assert_int_equal(count_fast_removals(n_failing, faults[seed % 3]), do_leave ? n_failing : 0);
     }
 }
 
@@ -498,7 +499,7 @@ static void slow_instance_that_hangs_leaves(void **state)
         run(60 * SECOND + seed * 200);
         inject(3, HANG, FOREVER);
         run(25 * SECOND);
-        assert_in_range(time_in_dns_ms(3), 12 * SECOND, 23100);
+        assert_in_range(time_in_dns_ms(3), 11 * SECOND, 22100);
     }
 }
 
@@ -610,7 +611,7 @@ int main(void)
         TEST(suspension_of_the_server_removes_nothing),
         TEST(crash_just_after_a_reload_is_noticed),
         TEST(closed_connections_cause_few_probes),
-        TEST(failing_instances_stay_if_they_are_the_majority),
+        TEST(failing_majority_stays_unless_it_responds_with_errors),
         TEST(overload_of_twenty_seconds_keeps_half),
         TEST(refusing_instances_stay_only_if_nothing_else_does),
         TEST(last_instance_leaves_once_another_returns),

@@ -147,7 +147,10 @@ static void on_change(const struct effect *x, bool is_completion)
         x->u.change.new_spec != NULL && !x->u.change.is_removed ? x->u.change.new_spec : x->u.change.old_spec;
     struct model_instance *c = find_instance(x->u.change.service->name, d->id);
     expect(is_completion || (!c->is_stored && c->n_pending == 0));
-    expect(x->u.change.revision > m->revision);
+    if (x->u.change.is_quiet) /* Only the evidence has changed. */
+        expect(x->u.change.revision == m->revision && x->u.change.new_state == x->u.change.old_state);
+    else
+        expect(x->u.change.revision > m->revision);
     m->revision = x->u.change.revision;
     expect(c->exists == (x->u.change.kind != CHANGE_REGISTERED));
     expect(c->state == x->u.change.old_state);

@@ -6,12 +6,19 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/array.h"
+#include "base/minmax.h"
 #include "base/must.h"
 #include "base/text/cstr.h"
 
 #define ROUND_TRIP_MS 1
 #define FIRST_PORT    8000
 #define QUIET_MS      (5 * SECOND) /* The timeline omits the first registrations. */
+
+#define WORK_US        (SECOND * US_PER_MS / CAPACITY) /* Of one request. */
+#define BURST_US       (20 * WORK_US)
+#define QUEUE_US       (3 * SECOND * US_PER_MS)
+#define SHED_TOLERANCE 0.05
 
 const char *layout_name(enum layout layout)
 {
@@ -66,6 +73,48 @@ bool backend_belongs_to(const struct backend *b, const struct name *name)
     return name->tag == NULL || cstr_equal(name->tag, b->options.tag);
 }
 
+/* ── requests ── */
+
+static bool happens(const struct world *w, unsigned percent)
+{
+    return percent > 0 && rng_below(world_rng(w), 100) < percent;
+}
+
+static uint64_t backlog_us(const struct world *w, const struct backend *b)
+{
+    return b->idle_us - MIN(b->idle_us, world_time(w)->now_us);
+}
+
+/* A token bucket admits the same requests as a queue of its size. It only does not delay them. */
+enum response_kind backend_request(const struct world *w, struct backend *b)
+{
+    uint64_t work_us = backlog_us(w, b) + WORK_US;
+    bool has_queue = b->options.overload == OVERLOAD_QUEUES;
+    bool is_shed = work_us > (has_queue ? QUEUE_US : BURST_US);
+    b->loads[0].n_requests++;
+    b->loads[0].n_shed += is_shed;
+    if (is_shed)
+        return has_queue ? RESPONSE_MISSING : RESPONSE_ERROR;
+    b->idle_us = world_time(w)->now_us + work_us;
+    return happens(w, b->error_percent) ? RESPONSE_ERROR : RESPONSE_OK;
+}
+
+static bool is_shedding(const struct backend *b)
+{
+    struct step_load sum = {0};
+    for (size_t k = 0; k < ARRAY_LEN(b->loads); k++) {
+        sum.n_requests += b->loads[k].n_requests;
+        sum.n_shed += b->loads[k].n_shed;
+    }
+    return sum.n_shed > SHED_TOLERANCE * sum.n_requests;
+}
+
+static void age_loads(struct backend *b)
+{
+    memmove(b->loads + 1, b->loads, sizeof(b->loads) - sizeof(b->loads[0]));
+    b->loads[0] = (struct step_load){0};
+}
+
 /* ── probes ── */
 
 static const struct probe_result passed = {CHECK_PASSING, .round_trip_ms = ROUND_TRIP_MS, .summary = "ok"};
@@ -76,8 +125,24 @@ static const struct probe_result no_response = {CHECK_CRITICAL, FAILURE_TIMEOUT,
                                                 .round_trip_ms = ROUND_TRIP_MS, .summary = "no response"};
 static const struct probe_result error_status = {CHECK_CRITICAL, FAILURE_ERROR, .round_trip_ms = ROUND_TRIP_MS,
                                                  .summary = "HTTP 503"};
+static const struct probe_result rate_limited = {CHECK_WARNING, .is_rate_limited = true, .round_trip_ms = ROUND_TRIP_MS,
+                                                 .summary = "HTTP 429"};
 
-static const struct probe_result *choose_result(const struct backend *b, const struct probe_job *job)
+static const struct probe_result *role_result(const struct backend *b)
+{
+    if (b->options.role == ROLE_PRIMARY)
+        return &passed;
+    return b->options.denies_role_with_429 ? &rate_limited : &error_status;
+}
+
+static const struct probe_result *health_result(const struct world *w, const struct backend *b)
+{
+    if (b->options.overload == OVERLOAD_FAILS_CHECK && is_shedding(b))
+        return &error_status;
+    return happens(w, b->check_error_percent) ? &error_status : &passed;
+}
+
+static const struct probe_result *choose_result(const struct world *w, struct backend *b, const struct probe_job *job)
 {
     if (!job->is_local && !backend_is_probeable(b))
         return backend_has(b, PROBES_REJECTED) ? &rejected : &no_reply;
@@ -91,31 +156,36 @@ static const struct probe_result *choose_result(const struct backend *b, const s
         return &passed;
     if (backend_has(b, BACKEND_HANGS))
         return &no_response;
-    bool lacks_role = job->check_spec->has_tag && b->options.role != ROLE_PRIMARY;
-    if (lacks_role || backend_has(b, BACKEND_FAILS))
+    if (backend_has(b, BACKEND_FAILS))
         return &error_status;
-    return &passed;
+    enum response_kind response = backend_request(w, b);
+    if (response != RESPONSE_OK)
+        return response == RESPONSE_ERROR ? &error_status : &no_response;
+    return job->check_spec->has_tag ? role_result(b) : health_result(w, b);
 }
 
-uint32_t backend_probe(const struct backend *b, const struct probe_job *job, struct probe_result *out)
+uint32_t backend_probe(const struct world *w, struct backend *b, const struct probe_job *job, struct probe_result *out)
 {
-    *out = *choose_result(b, job);
+    uint32_t queued_ms = b->options.overload == OVERLOAD_QUEUES ? (uint32_t)(backlog_us(w, b) / US_PER_MS) : 0;
+    *out = *choose_result(w, b, job);
+    bool is_connected = out->round_trip_ms != 0 && out->timeout == TIMEOUT_NONE;
+    if (is_connected && job->check_spec->type != CHECK_TCP)
+        out->response_ms = queued_ms + ROUND_TRIP_MS;
+    if (out->response_ms >= job->check_spec->timeout_ms)
+        *out = no_response;
     if (out->timeout == TIMEOUT_CONNECT && job->connect_timeout_ms != 0)
         return job->connect_timeout_ms;
     if (out->timeout != TIMEOUT_NONE)
         return job->check_spec->timeout_ms;
-    bool has_response = out->round_trip_ms != 0 && job->check_spec->type != CHECK_TCP;
-    if (has_response)
-        out->response_ms = ROUND_TRIP_MS;
     return out->response_ms + ROUND_TRIP_MS;
 }
 
-const struct backend *world_target(const struct world *w, const struct probe_job *job)
+struct backend *world_target(struct world *w, const struct probe_job *job)
 {
     char address[ADDRESS_TEXT_MAX];
     unsigned host = HOST(atoi(spec_address(job->spec, address) + strlen(HOST_PREFIX)));
     for (unsigned k = 0; k < w->n_backends; k++) {
-        const struct backend *b = &w->backends[k];
+        struct backend *b = &w->backends[k];
         if (b->host == host && b->port == job->spec->port)
             return b;
     }
@@ -136,7 +206,7 @@ const char *set_text(unsigned set, char out[SET_TEXT_MAX])
             continue;
         if (at > out + 1)
             *at++ = ' ';
-        *at++ = (char)('0' + n);
+        at += sprintf(at, "%d", n);
     }
     strcpy(at, "}");
     return out;
@@ -190,6 +260,8 @@ void world_step(struct world *w)
         ;
     for (unsigned k = 0; k < w->n_names; k++)
         observe(w, &w->names[k]);
+    for (unsigned k = 0; k < w->n_backends; k++)
+        age_loads(&w->backends[k]);
 }
 
 void world_run(struct world *w, uint32_t ms)

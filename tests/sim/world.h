@@ -19,7 +19,7 @@
 
 #define SECOND       1000U
 #define STEP_MS      250U /* The time between two observations. */
-#define HOSTS_MAX    9
+#define HOSTS_MAX    10
 #define BACKENDS_MAX 12
 #define NAMES_MAX    8
 #define SERVERS_MAX  3
@@ -29,6 +29,7 @@
 #define ALL_SERVERS  (SERVER(SERVERS_MAX + 1) - 1)
 #define NO_ANSWER    (~0U) /* The server is down or returns SERVFAIL, so a resolver would ask another. */
 #define ROLE_TAG     "primary"
+#define CAPACITY     100U /* Requests per second of one backend. HTTP probes count too. */
 
 /* The second word says who runs the checks. The client is the agent, or else behaves like `rollcall register --keep`,
  * which sends the same requests as `rollcall run` but outlives its backend. */
@@ -58,10 +59,19 @@ struct fault {
 
 enum role { ROLE_NONE, ROLE_PRIMARY, ROLE_REPLICA }; /* A backend with a role has a check for ROLE_TAG. */
 
+/* What a backend does with requests beyond its capacity. */
+enum overload {
+    OVERLOAD_SHEDS,       /* It answers 503, after a burst of 20. */
+    OVERLOAD_FAILS_CHECK, /* Its health check also fails while it has shed over 5 % in about the last second. */
+    OVERLOAD_QUEUES,      /* Requests wait for up to 3 s. Those that find the queue full get no response. */
+};
+
 struct backend_options {
     const char *service;
     const char *tag; /* A registered tag, or NULL. */
-    enum role role;
+    enum role role;  /* A test may change this between primary and replica at any time. */
+    enum overload overload;
+    bool denies_role_with_429;    /* As a replica, it answers the tag check with 429 instead of 503. */
     bool is_standby;              /* It has a higher priority value than the others. */
     bool is_unchecked;            /* It has no checks and no agent, whatever the layout. */
     bool has_no_agent;            /* The server runs its checks, whatever the layout. */
@@ -74,6 +84,12 @@ struct backend {
     unsigned host; /* A set with one member. */
     uint16_t port;
     unsigned n_faults[N_FAULT_KINDS]; /* The active faults of the backend and of its host. */
+    unsigned error_percent;           /* A test sets this to fail a share of all requests and HTTP probes. */
+    unsigned check_error_percent;     /* The same for the health check alone. */
+    uint64_t idle_us;                 /* When it will have worked off the requests that it has accepted. */
+    struct step_load {
+        unsigned n_requests, n_shed;
+    } loads[SECOND / STEP_MS + 1]; /* Of the current step, and then of the earlier ones. */
     struct world_client *client;
 };
 
@@ -117,13 +133,13 @@ void world_run(struct world *w, uint32_t ms);
 const struct name *world_name(const struct world *w, const char *text);
 void world_note(struct world *w, const char *format, ...) __attribute__((format(printf, 2, 3))); /* For the timeline. */
 
-#define SET_TEXT_MAX (2 * HOSTS_MAX + 2)
+#define SET_TEXT_MAX (3 * HOSTS_MAX + 2)
 const char *set_text(unsigned set, char out[SET_TEXT_MAX]); /* Returns a text such as "{1 2}". */
 
 /* ── the truth, which the servers can only infer ── */
 
 bool backend_has(const struct backend *b, enum fault_kind kind);
-bool backend_works(const struct backend *b);        /* An application would get a correct response. */
+bool backend_works(const struct backend *b);        /* No fault keeps it from responding correctly. */
 bool backend_is_heard(const struct backend *b);     /* Its client runs, and can reach the registration port. */
 bool backend_is_probeable(const struct backend *b); /* The servers' probes reach its address. */
 bool backend_belongs_to(const struct backend *b, const struct name *name);

@@ -36,7 +36,7 @@ struct local_probe {
 
 struct world_client {
     struct world *world;
-    const struct backend *backend;
+    struct backend *backend;
     char address[IP_ADDRESS_TEXT_MAX];
     struct instance_spec *spec; /* As it is registered. */
     struct lease lease;
@@ -285,7 +285,7 @@ static void on_check_timer(struct vtimer *t)
     while (inventory_due(c->inventory, now_ms(c), &due)) {
         struct local_probe *p = &c->probes[due.job.check];
         p->id = due.job.probe;
-        vtimer_arm(&p->timer, backend_probe(c->backend, &due.job, &p->result) * US_PER_MS);
+        vtimer_arm(&p->timer, backend_probe(c->world, c->backend, &due.job, &p->result) * US_PER_MS);
     }
     uint64_t next_ms = inventory_next_ms(c->inventory);
     if (next_ms != UINT64_MAX)

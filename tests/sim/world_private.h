@@ -13,10 +13,13 @@
 
 /* ── world.c ── */
 
+enum response_kind { RESPONSE_OK, RESPONSE_ERROR, RESPONSE_MISSING };
+/* Sends a request to a backend for which backend_works holds, and uses up its share of the capacity. */
+enum response_kind backend_request(const struct world *w, struct backend *b);
 /* Fills in what a probe of the backend finds, and returns its duration. An agent's probe passes no firewall. */
-uint32_t backend_probe(const struct backend *b, const struct probe_job *job, struct probe_result *out);
+uint32_t backend_probe(const struct world *w, struct backend *b, const struct probe_job *job, struct probe_result *out);
 /* Returns the backend that has the address and the port of a server's probe. */
-const struct backend *world_target(const struct world *w, const struct probe_job *job);
+struct backend *world_target(struct world *w, const struct probe_job *job);
 
 /* ── world_client.c ── */
 

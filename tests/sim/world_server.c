@@ -15,6 +15,7 @@
 #include "tests/sim/node.h"
 
 #define ALERT_HISTORY 200
+#define MAX_ANSWERS   8    /* The default of that option. It takes several queries to see a larger name. */
 #define SETTLE_MS     6000 /* After this time, a restored alert is compared with the whole registry. */
 #define LINE_MAX_LEN  65536
 #define RR_FIXED_LEN  10 /* The type, class, TTL and length of a resource record. */
@@ -95,6 +96,7 @@ static int save_instance(const struct store_op *op, void *arg)
                                           .spec = spec_ref(op->spec),
                                           .state = op->state,
                                           .finding = op->finding,
+                                          .evidence = op->evidence,
                                           .drains = op->drains};
     return 0;
 }
@@ -241,7 +243,7 @@ static void on_reply(void *arg, struct node *n, const struct effect *reply)
 
 static uint32_t on_probe(void *arg, const struct probe_job *job, struct probe_result *out)
 {
-    return backend_probe(world_target(arg, job), job, out);
+    return backend_probe(arg, world_target(arg, job), job, out);
 }
 
 /* ── requests, queries and alerts ── */
@@ -292,7 +294,7 @@ enum event_type world_server_submit(struct world *w, const struct world_request 
     return call.event.type;
 }
 
-unsigned world_server_resolve(const struct world *w, unsigned server, const struct name *name)
+static unsigned resolve_once(const struct world *w, unsigned server, const struct name *name)
 {
     const struct node *n = w->servers->nodes.node[server];
     if (!n->is_up)
@@ -315,6 +317,15 @@ unsigned world_server_resolve(const struct world *w, unsigned server, const stru
         hosts |= HOST(address[3]);
         record = address + sizeof(uint32_t);
     }
+    return hosts;
+}
+
+unsigned world_server_resolve(const struct world *w, unsigned server, const struct name *name)
+{
+    unsigned hosts = resolve_once(w, server, name);
+    bool may_have_more = __builtin_popcount(hosts) == MAX_ANSWERS;
+    for (unsigned k = 0; may_have_more && k < HOSTS_MAX && hosts != HOSTS(1, HOSTS_MAX); k++)
+        hosts |= resolve_once(w, server, name);
     return hosts;
 }
 

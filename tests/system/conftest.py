@@ -31,7 +31,7 @@ import pytest
 
 for directory in ("../lib/python", "../lib/fakes"):
     sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), directory))
-pytest.register_assert_rewrite("http_client", "saturation", "store_kills", "upgrade")
+pytest.register_assert_rewrite("checked_service", "http_client", "saturation", "store_kills", "upgrade")
 
 import agent_process  # noqa: E402
 import cluster as real_cluster  # noqa: E402

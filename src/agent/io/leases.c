@@ -205,6 +205,9 @@ static size_t encode_reports(struct lease_client *c, struct lease *lease, bool o
         struct check_report stated = a->item->reports[k].stated;
         if (stated.status == CHECK_NONE || (only_failures && stated.status != CHECK_CRITICAL))
             continue;
+        bool is_inconclusive = stated.status == CHECK_WARNING && stated.is_provisional;
+        if (is_inconclusive && !client_may_use(&c->client, FEATURE_EVIDENCE)) /* A plain warning would take the tag. */
+            continue;
         bool has_result = a->has_result[k] || a->item->spec->more->checks[k].initial != CHECK_NONE;
         if (stated.status == CHECK_CRITICAL && a->item->is_starting && !has_result)
             continue;

@@ -34,9 +34,13 @@ static const char *visible_output(const struct render_context *context, const st
 }
 
 /* Writes a check's definition and latest result, and whether it is the instance's own or inherited from its service. */
-static void write_check(struct writer *w, const struct render_context *context, const struct instance *i,
-                        const struct check_spec *check, const struct check_state *state)
+static void write_check(struct writer *w, const struct render_context *context, const struct instance *i, size_t k)
 {
+    const struct check_state remote = {.since_ms = context->time->now_ms}; /* Only its owner has the details. */
+    const struct check_state *state = k < instance_n_checks(i) ? &i->checks->states[k] : &remote;
+    const struct check_spec *check = instance_check_spec(i, k);
+    enum check_outcome outcome = instance_check_outcome(i, k);
+    enum failure_kind failure = state->kind != FAILURE_NONE ? state->kind : outcome_failure(outcome);
     char buffer[CHECK_SPEC_TEXT_MAX];
 
     writer_open_map(w, NULL);
@@ -44,28 +48,19 @@ static void write_check(struct writer *w, const struct render_context *context, 
     if (check->has_tag)
         writer_text(w, "tag", check_tag(check, buffer));
     writer_text(w, "from", i->spec->n_checks > 0 ? "instance" : "service");
-    writer_text(w, "status", check_status_name(state->status));
+    writer_text(w, "status", check_status_name(outcome_status(outcome)));
     writer_number(w, "since_ms", elapsed_ms(context, state->since_ms));
     writer_text(w, "output", visible_output(context, i, state, buffer));
-    if (state->kind != FAILURE_NONE)
-        writer_text(w, "failure", failure_kind_name(state->kind));
+    if (failure != FAILURE_NONE)
+        writer_text(w, "failure", failure_kind_name(failure));
     writer_close_map(w);
 }
 
-/* Writes the array "checks". The checks that another node runs are listed too, without results, because backups are
- * built from this list. */
 static void write_checks(struct writer *w, const struct render_context *context, const struct instance *i)
 {
-    const struct check_state unknown = {.since_ms = context->time->now_ms};
-    size_t n_running_here = instance_n_checks(i);
-
     writer_open_array(w, "checks");
-    if (n_running_here > 0)
-        for (size_t k = 0; k < n_running_here; k++)
-            write_check(w, context, i, &i->checks->specs[k], &i->checks->states[k]);
-    else
-        for (size_t k = 0; k < i->spec->n_checks; k++)
-            write_check(w, context, i, &i->spec->more->checks[k], &unknown);
+    for (size_t k = 0; k < instance_n_check_specs(i); k++)
+        write_check(w, context, i, k);
     writer_close_array(w);
 }
 

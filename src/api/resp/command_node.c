@@ -11,6 +11,7 @@
  * node then gets an error and re-evaluates its request. */
 #include "api/resp/command_private.h"
 #include "api/resp/peer_codec.h"
+#include "base/text/ascii.h"
 
 /* FORGET <node>: returns COMMAND_FORGET without a reply, so that the caller starts the write. */
 enum command_outcome command_forget(struct command_call *call)
@@ -82,7 +83,7 @@ static enum peer_kind kind_of(const struct command_call *call)
 }
 
 /* Passes another node's health message to the cluster, and acknowledges it with 0. The arguments are: PEER <number>
- * <kind> <service> <id> <node> <serial> <value> <status> <unused> */
+ * <kind> <service> <id> <node> <serial> <value> <status> <evidence> */
 static enum command_outcome receive_health(struct command_call *call, enum peer_kind kind)
 {
     const struct resp_arg *argv = call->argv;
@@ -93,6 +94,7 @@ static enum command_outcome receive_health(struct command_call *call, enum peer_
     if (!has_serial || !has_value)
         return command_fail(call, ERR_BADARG, "the serial and the value of a health message must be numbers");
     message.status = (uint8_t)check_status_parse(argv[8].text);
+    message.evidence = stored_evidence_parse(ascii_after_prefix(argv[9].text, PEER_EVIDENCE_PREFIX));
     if (!call->server->cluster->receive(call->server->cluster->arg, &message))
         return command_fail(call, ERR_UNAVAILABLE, "this node has restarted and has not joined the cluster yet");
     resp_int(&call->reply, 0);

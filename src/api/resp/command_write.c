@@ -436,8 +436,8 @@ static enum command_outcome read_report_option(struct command_call *call, size_t
         uint64_t seconds;
         if (!command_parse_number(value, &seconds))
             return command_bad_arg(call, k + 1, "a number of seconds");
-        if (report->status != CHECK_CRITICAL)
-            return command_fail(call, ERR_BADARG, "FAILING needs the status CRITICAL");
+        if (report->status == CHECK_PASSING)
+            return command_fail(call, ERR_BADARG, "FAILING needs the status CRITICAL or WARNING");
         report->is_provisional = true;
         report->failing_s = (uint8_t)MIN(seconds, FAILING_MAX_S);
     } else if (command_is(keyword, "PUBLIC") && report->public_len == 0) {

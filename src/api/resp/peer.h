@@ -12,6 +12,10 @@
 
 #define PEER_TOKEN_MAX 33 /* 32 hexadecimal digits and a NUL */
 
+/* The last argument of a health message is the evidence after this prefix, or else "error". Any other word could make
+ * a node of 1.2 take a failed instance for a slow one. */
+#define PEER_EVIDENCE_PREFIX "evidence="
+
 /* A node's identity and address, as stored under its key in etcd. */
 struct peer_address {
     const char *node;    /* node name */
@@ -48,10 +52,11 @@ struct proxy_request {
     const char *from;           /* the node that sends a health message */
     union {
         uint64_t serial;  /* identifies the confirmation that a probe or a verdict belongs to */
-        uint64_t finding; /* PEER_STATE: an enum finding, or 0 if the status says all */
+        uint64_t finding; /* PEER_STATE: a finding_rule.number, or 0 if the status says all */
     };
-    uint64_t value;            /* see enum peer_kind */
-    const struct actor *actor; /* the client that sent the request, or NULL */
+    struct stored_evidence evidence; /* PEER_STATE: may be absent */
+    uint64_t value;                  /* see enum peer_kind */
+    const struct actor *actor;       /* the client that sent the request, or NULL */
 };
 
 /* Completion callback. `code` is 0, ERR_MOVED (the peer does not own the lease), ERR_UNAVAILABLE (the peer is

@@ -64,8 +64,9 @@ static void write_health(struct resp_writer *w, uint32_t number, const struct pr
     write_number(w, q->serial);
     write_number(w, q->value);
     resp_text(w, check_status_name(q->status));
-    /* Only a node of 1.2 reads this. Any other word could make it take a failed instance for a slow one. */
-    resp_text(w, "error");
+    char evidence[sizeof(PEER_EVIDENCE_PREFIX) + STORED_EVIDENCE_TEXT_SIZE] = PEER_EVIDENCE_PREFIX;
+    bool has_evidence = stored_evidence_format(q->evidence, evidence + strlen(PEER_EVIDENCE_PREFIX)) != NULL;
+    resp_text(w, has_evidence ? evidence : "error");
 }
 
 static void write_report(struct resp_writer *w, uint32_t number, const struct proxy_request *q)

@@ -250,6 +250,16 @@ static bool claim_confirmation(struct confirmer *c, const char *token, const str
     return c->n_repeats[bucket] <= REPEATS_MAX;
 }
 
+/* Returns true for another error response after the peers have confirmed one, from a target that has recently passed
+ * this node's probes. If it fails only some requests, two more probes would often find a success and bring it back. */
+static bool repeats_confirmed_error(const struct check_state *state, const struct probe_result *result)
+{
+    bool is_confirmed = state->status == CHECK_CRITICAL && !state->is_unconfirmed;
+    bool has_passed_recently = state->has_succeeded && state->failing_s * 1000 < GRADE_PATIENCE_MS;
+    return result->kind == FAILURE_ERROR && state->failure == CHECK_OUTCOME_ERROR && is_confirmed &&
+           has_passed_recently;
+}
+
 /* Handles a failure that would make or keep its check critical, and has no confirmation yet. Returns true if the caller
  * must not submit it. */
 static bool withhold(struct confirmer *c, struct instance *i, const struct event *ev, uint64_t check_fingerprint)
@@ -260,7 +270,8 @@ static bool withhold(struct confirmer *c, struct instance *i, const struct event
         submit_failure(c, failure);
         return true;
     }
-    if (!claim_confirmation(c, spec_token(i->spec), &i->checks->states[ev->u.probe.check]))
+    const struct check_state *state = &i->checks->states[ev->u.probe.check];
+    if (repeats_confirmed_error(state, &ev->u.probe.result) || !claim_confirmation(c, spec_token(i->spec), state))
         return false;
     queue_confirmation(c, i, ev, check_fingerprint, false);
     return true;

@@ -14,6 +14,7 @@
 #include "cluster/store/record.h"
 #include "control/core/core.h"
 #include "model/registry/cluster/host.h"
+#include "model/registry/health/verdict.h"
 #include "model/registry/registry.h"
 #include "cluster/membership/messages.h"
 
@@ -65,6 +66,7 @@ struct overlay *overlay_new(const struct shared_health_deps *deps)
     o->deps = *deps;
     o->ctx = deps->ctx;
     o->registry = core_deps(deps->core)->registry;
+    registry_set_nodes(o->registry, liveness_node_list(deps->membership));
     stand_ins_init(&o->stand_ins, &o->deps);
     o->clients.deps = &o->deps;
     return o;
@@ -74,6 +76,7 @@ void overlay_free(struct overlay *o)
 {
     if (o == NULL)
         return;
+    registry_set_nodes(o->registry, NULL);
     if (o->is_scanning)
         registry_walk_end(&o->cursor);
     MAP_FOR_EACH_SAFE (struct report, r, &o->reports, by_path)
@@ -134,8 +137,6 @@ static bool is_suspected_with_owner(const struct overlay *o, const struct instan
 /* Grades what this node knows itself. */
 static struct verdict local_verdict(const struct overlay *o, const struct instance *i)
 {
-    if (instance_has_lost_address(i, i->spec))
-        return plain_verdict(STATE_CRITICAL);
     struct evidence ev = instance_evidence(i, o->deps.time->now_ms);
     silent_clients_add_evidence(&o->clients, i, &ev);
     if (has_offline_host(o, i))
@@ -143,7 +144,8 @@ static struct verdict local_verdict(const struct overlay *o, const struct instan
     ev.is_suspected |= is_suspected_with_owner(o, i);
     if (o->is_isolated)
         ev.sighted_ms = 0;
-    return evidence_verdict(&ev);
+    const struct verdict v = verdict_build(i, i->spec, &ev, o->deps.time->now_ms);
+    return v.state == STATE_SUPPRESSED ? verdict_in_state(v, STATE_CRITICAL) : v; /* PEER_STATE lacks that state. */
 }
 
 static bool has_local_evidence(const struct overlay *o, const struct instance *i)
@@ -187,9 +189,10 @@ static const struct report *find_report(const struct overlay *o, const struct in
 static struct proxy_request describe_verdict(const struct instance *i, struct verdict v)
 {
     struct proxy_request q = {.kind = PEER_STATE, .service = i->service->name, .id = i->spec->id, .value = i->revision};
+    q.evidence = v.evidence;
     q.status = v.state == STATE_WARNING ? CHECK_WARNING : CHECK_PASSING;
     if (finding_is_notable(v.finding))
-        q.finding = v.finding;
+        q.finding = finding_rules[v.finding].number;
     if (v.finding >= FINDING_FAILING)
         q.status = CHECK_CRITICAL;
     return q;
@@ -198,12 +201,13 @@ static struct proxy_request describe_verdict(const struct instance *i, struct ve
 /* The inverse of describe_verdict. */
 static struct verdict read_verdict(const struct proxy_request *q)
 {
-    enum finding finding = q->finding < N_FINDINGS ? (enum finding)q->finding : FINDING_NONE;
-    if (q->status == CHECK_NONE)
-        return NO_VERDICT;
-    if (q->status != CHECK_CRITICAL)
-        return verdict_of(q->status == CHECK_WARNING ? STATE_WARNING : STATE_PASSING, finding);
-    return verdict_of(STATE_CRITICAL, finding);
+    static const enum instance_state states[] = {[CHECK_NONE] = STATE_NONE,
+                                                 [CHECK_PASSING] = STATE_PASSING,
+                                                 [CHECK_WARNING] = STATE_WARNING,
+                                                 [CHECK_CRITICAL] = STATE_CRITICAL};
+    struct verdict v = verdict_of(states[q->status], finding_of_number(q->finding));
+    v.evidence = q->evidence;
+    return v;
 }
 
 /* Stores the report in a PEER_STATE, and schedules a wakeup for the scan that applies it. Does nothing if out of
@@ -249,7 +253,9 @@ bool overlay_keep_failure(struct overlay *o, const struct store_record *r, bool 
     if (!is_critical)
         return false;
     struct proxy_request q = {.service = r->service, .id = r->id, .value = r->revision, .status = CHECK_CRITICAL};
-    q.finding = i != NULL ? instance_known_failure(i).finding : FINDING_FAILING;
+    const struct verdict v = i != NULL ? instance_known_failure(i) : verdict_of(STATE_CRITICAL, FINDING_FAILING);
+    q.finding = finding_rules[v.finding].number;
+    q.evidence = v.evidence;
     record_report(o, &q, true);
     return true;
 }
@@ -276,8 +282,12 @@ static void announce(struct overlay *o, struct instance *i)
     const struct report *previous = find_report(o, i);
     bool differs_from_etcd = !verdict_equal(verdict_with(i, v), instance_stored_verdict(i));
     bool is_in_effect = verdict_equal(verdict_with(i, v), instance_own_verdict(i));
-    bool can_await_write = cluster_store_can_write(o->deps.store) && !is_in_effect;
-    if (previous == NULL && (!differs_from_etcd || can_await_write))
+    bool can_write = cluster_store_can_write(o->deps.store);
+    bool can_await_write = can_write && !is_in_effect;
+    /* Each node's own probes would give such an instance another finding at another time. */
+    bool is_erratic = v.finding == FINDING_UNSTEADY || v.finding == FINDING_ERROR;
+    bool starts_report = differs_from_etcd ? !can_await_write : is_erratic && !can_write;
+    if (previous == NULL && !starts_report)
         return;
     if (previous != NULL && cluster_revision_is_newer(previous->revision, i->revision))
         return; /* This node has missed a takeover. */
@@ -315,7 +325,8 @@ static void apply_verdict(struct overlay *o, const struct instance *i)
         return;
     struct event ev = {.type = EVENT_OVERLAY, .service = i->service->name, .id = i->spec->id};
     ev.u.overlay = verdict_with(i, best_verdict(o, i));
-    if (!verdict_equal(ev.u.overlay, instance_own_verdict(i)))
+    bool has_new_evidence = i->overlaid != STATE_NONE && stored_evidence_is_new(ev.u.overlay.evidence, i->evidence);
+    if (has_new_evidence || !verdict_equal(ev.u.overlay, instance_own_verdict(i)))
         core_event(o->deps.core, &ev, o->deps.time);
     if (i->overlaid != STATE_NONE)
         o->has_effects_to_undo = true; /* A later scan must restore the stored verdict. */

@@ -115,14 +115,10 @@ static bool is_bound_here(const struct stand_ins *s, const struct instance *i)
  * agent's check costs next to nothing: during an outage, it only receives the reports that reach this node. */
 static uint64_t probe_rate(const struct stand_ins *s, const struct instance *i)
 {
-    const struct check_spec *specs = i->service->policy.check;
-    uint16_t n_specs = specs != NULL ? 1 : 0;
-    if (i->spec->n_checks > 0) {
-        specs = i->spec->more->checks;
-        n_specs = i->spec->n_checks;
-    }
+    uint16_t n_specs = instance_n_check_specs(i);
     if (n_specs == 0)
         return 0;
+    const struct check_spec *specs = instance_check_spec(i, 0);
     bool is_local = is_bound_here(s, i);
     if (!is_local && cluster_store_is_bound(s->deps->store, i->service->name, i->spec->id))
         return 0;

@@ -151,8 +151,12 @@ static bool collect_service(struct local_snapshot *s)
 static bool collect_instance(struct local_snapshot *s, const struct instance *i)
 {
     const struct verdict v = instance_own_verdict(i);
-    const struct sqlite_copy_row row = {
-        .service = s->service, .spec = i->spec, .state = v.state, .finding = v.finding, .drains = i->drains};
+    const struct sqlite_copy_row row = {.service = s->service,
+                                        .spec = i->spec,
+                                        .state = v.state,
+                                        .finding = v.finding,
+                                        .evidence = v.evidence,
+                                        .drains = i->drains};
     buf_append(&s->rows, &row, sizeof(row));
     if (s->rows.failed)
         return false;

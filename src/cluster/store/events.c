@@ -121,6 +121,7 @@ static int apply_instance(struct cluster_store *s, struct key *k, const struct r
         .spec = r->spec,
         .state = r->state,
         .finding = r->finding,
+        .evidence = r->evidence,
         .health_reason = r->health_reason,
         .drains = r->drains,
         .has_passed = r->has_passed,

@@ -21,7 +21,7 @@ static const struct spec_limits limits = {
 
 /* The fields before the empty line. */
 struct record_header {
-    const char *owner, *state, *finding, *reason, *service;
+    const char *owner, *state, *finding, *evidence, *reason, *service;
     struct spec_input in;
     uint64_t lease_ms, drains, has_passed, is_demoted, blocked_until_ms;
 };
@@ -33,6 +33,7 @@ static const struct record_field rows[] = {
     {"owner", TEXT(owner)},
     {"state", TEXT(state)},
     {"finding", TEXT(finding)},
+    {"evidence", TEXT(evidence)},
     {"reason", TEXT(reason)},
     {"draining", NUMBER(drains)},
     {"passed", NUMBER(has_passed)},
@@ -94,10 +95,11 @@ static void write_instance(const struct store_op *op, const char *owner, struct 
 {
     const struct instance_spec *spec = op->spec;
     char address[ADDRESS_TEXT_MAX], reason[CHECKS_REASON_MAX], tags[CHECK_TAGS_SIZE];
-    char port[NUMBER_SIZE], weight[NUMBER_SIZE], priority[NUMBER_SIZE];
+    char port[NUMBER_SIZE], weight[NUMBER_SIZE], priority[NUMBER_SIZE], evidence[STORED_EVIDENCE_TEXT_SIZE];
     struct record_header h = {
         .owner = owner,
         .state = instance_state_name(op->state),
+        .evidence = stored_evidence_format(op->evidence, evidence),
         .drains = op->drains,
         .has_passed = op->has_passed,
         .is_demoted = spec->is_demoted,
@@ -197,6 +199,7 @@ static int read_instance(struct record_reader *r, const struct record_header *h,
         return err_set(e, ERR_FORMAT, "unknown instance state \"%.16s\"", h->state);
     if (h->finding != NULL)
         read_finding(h->finding, out);
+    out->evidence = stored_evidence_parse(h->evidence);
     out->drains = drains_from_stored(h->drains);
     out->has_passed = h->has_passed != 0;
     out->owner = h->owner;

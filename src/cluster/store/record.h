@@ -3,6 +3,7 @@
  *     owner node-a            the node that tracks the lease and runs the checks
  *     state critical
  *     finding refused         see model/registry/grade/grade.h; omitted if the instance is simply up or down
+ *     evidence refused        the outcome of each check; see model/registry/stored_evidence.h
  *     reason http://:8080/healthz: connection refused  check output, while the checks exclude it from DNS
  *     service user_service    original spelling; the key contains the folded names
  *     id 10-0-0-5-8080
@@ -33,8 +34,9 @@ struct record {
     const char *service, *id;
     struct instance_spec *spec; /* The caller owns this reference. NULL for a re-registration block. */
     uint8_t state, finding;     /* See verdict_of. */
-    const char *health_reason;  /* Untrusted message of the failing health check, or NULL if unknown. */
-    uint32_t drains;            /* enum drain */
+    struct stored_evidence evidence;
+    const char *health_reason; /* Untrusted message of the failing health check, or NULL if unknown. */
+    uint32_t drains;           /* enum drain */
     bool has_passed;
     uint64_t blocked_until_ms;
 };

@@ -127,7 +127,7 @@ int cluster_store_preload(struct cluster_store *s, const struct store_record *sa
     if (k == NULL)
         return ERR_NOMEM;
     k->was_critical = saved->state == STATE_CRITICAL;
-    k->binding = key_binding_of(s, saved->spec, verdict_of(saved->state, saved->finding));
+    k->binding = key_binding_of(s, saved->spec, record_verdict(saved));
     s->snapshot_revision = snapshot_revision;
     struct store_record update = *saved;
     update.remote_owner = &s->keys.self->node->info;

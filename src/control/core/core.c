@@ -169,6 +169,7 @@ static void save_static_health(struct core *c, const struct registry_change *cha
         .spec = i->spec,
         .state = (uint8_t)(change->is_removed ? STATE_NONE : instance_own_state(i)),
         .finding = (uint8_t)instance_own_verdict(i).finding,
+        .evidence = instance_own_verdict(i).evidence,
         .drains = i->drains,
         .revision = change->revision,
     };
@@ -205,8 +206,8 @@ static void apply_setting(struct core *c, const struct effect *x, const struct l
         report_change(c, x, t);
 }
 
-/* Passes an EFFECT_CHANGE or an EFFECT_LEASE to the DNS publisher. A change also goes to monitoring and the `change`
- * callback and, unless it is quiet, to the saved health of static instances, the watchers and the log. */
+/* Passes an EFFECT_CHANGE or an EFFECT_LEASE to the DNS publisher. A change also goes to monitoring, the `change`
+ * callback and the saved health of static instances and, unless it is quiet, to the watchers and the log. */
 static void apply_change(struct core *c, const struct effect *x, const struct loop_time *t)
 {
     publish_effect(c->deps.publisher, x);
@@ -215,10 +216,9 @@ static void apply_change(struct core *c, const struct effect *x, const struct lo
     update_monitoring(c, x, t);
     if (c->callbacks.change != NULL)
         c->callbacks.change(c->callbacks.arg, &x->u.change);
-    if (x->u.change.is_quiet)
-        return;
     save_static_health(c, &x->u.change);
-    report_change(c, x, t);
+    if (!x->u.change.is_quiet)
+        report_change(c, x, t);
 }
 
 /* Executes the effects from index `from` on, in order, and leaves only replies and rejected store operations in the

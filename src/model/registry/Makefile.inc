@@ -35,6 +35,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/health/reason.c \
 	src/model/registry/health/results.c \
 	src/model/registry/health/results.h \
+	src/model/registry/health/verdict.c \
+	src/model/registry/health/verdict.h \
 	src/model/registry/instance.h \
 	src/model/registry/kv.c \
 	src/model/registry/kv.h \
@@ -89,6 +91,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/setting/write.c \
 	src/model/registry/setting/write.h \
 	src/model/registry/store.h \
+	src/model/registry/stored_evidence.c \
+	src/model/registry/stored_evidence.h \
 	src/model/registry/token/format.c \
 	src/model/registry/token/request.c \
 	src/model/registry/token/request.h \

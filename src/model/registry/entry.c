@@ -10,6 +10,7 @@
 #include "base/minmax.h"
 #include "base/must.h"
 #include "model/registry/health/checks.h"
+#include "model/registry/health/verdict.h"
 #include "model/registry/names.h"
 #include "model/registry/private.h"
 
@@ -349,6 +350,7 @@ void entry_set_verdict(struct registry *r, struct entry *e, struct verdict verdi
     e->pub.state = state;
     e->pub.finding = verdict_of(state, verdict.finding).finding;
     e->pub.stored_finding = verdict.finding;
+    e->pub.evidence = e->pub.stored_evidence = verdict_complete(&e->pub, verdict).evidence;
     hosts_count(r, e->pub.service, e->pub.spec, state, 1);
     hosts_count(r, e->pub.service, e->pub.spec, old, -1);
     count_health(e, 1);

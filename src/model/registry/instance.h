@@ -35,20 +35,21 @@ static inline bool instance_state_is_healthy(enum instance_state s)
     return s == STATE_PASSING || s == STATE_WARNING;
 }
 
-/* A state with the finding behind it. The two are stored and changed together. */
+/* A state with the finding and the evidence behind it. They are stored and changed together. */
 struct verdict {
     enum instance_state state;
     enum finding finding;
+    struct stored_evidence evidence;
 };
 
 /* Returns a verdict whose finding fits the state. A record may have none, which means up or down. */
 static inline struct verdict verdict_of(enum instance_state state, enum finding finding)
 {
     if (instance_state_is_healthy(state))
-        return (struct verdict){state, finding < FINDING_FAILING ? finding : FINDING_NONE};
+        return (struct verdict){.state = state, .finding = finding < FINDING_FAILING ? finding : FINDING_NONE};
     if (state == STATE_CRITICAL && finding >= FINDING_FAILING && finding < N_FINDINGS)
-        return (struct verdict){state, finding};
-    return (struct verdict){state, FINDING_FAILED};
+        return (struct verdict){.state = state, .finding = finding};
+    return (struct verdict){.state = state, .finding = FINDING_FAILED};
 }
 
 /* Returns the verdict for a state that says all there is to say. */
@@ -57,6 +58,18 @@ static inline struct verdict plain_verdict(enum instance_state state)
     return verdict_of(state, FINDING_NONE);
 }
 
+/* Returns the plain verdict for `state`, with the evidence of `v`. */
+static inline struct verdict verdict_in_state(struct verdict v, enum instance_state state)
+{
+    return (struct verdict){state, plain_verdict(state).finding, v.evidence};
+}
+
+static inline struct verdict record_verdict(const struct store_record *rec)
+{
+    return (struct verdict){rec->state, verdict_of(rec->state, rec->finding).finding, rec->evidence};
+}
+
+/* Compares what names and watchers see, which does not include the evidence. */
 static inline bool verdict_equal(struct verdict a, struct verdict b)
 {
     return a.state == b.state && a.finding == b.finding;
@@ -145,10 +158,11 @@ struct instance {
     struct instance_checks *checks; /* May be NULL if there are no checks or another node runs them. */
     /* The node that owns the lease, or NULL for this node. With a remote owner, deadline_ms is UINT64_MAX. */
     struct node_info *remote_owner;
-    void *publish;                    /* Private to the publisher, which clears it when the instance is removed. */
-    struct list link;                 /* In service->ordered while registered. */
-    uint64_t registered_ms;           /* Time of the first registration, on the lease clock. */
-    uint64_t revision;                /* Revision of the last change or, in a cluster, the last write. */
+    void *publish;          /* Private to the publisher, which clears it when the instance is removed. */
+    struct list link;       /* In service->ordered while registered. */
+    uint64_t registered_ms; /* Time of the first registration, on the lease clock. */
+    uint64_t revision;      /* Revision of the last change or, in a cluster, the last write. */
+    struct stored_evidence evidence, stored_evidence; /* They belong to the two findings below. */
     uint64_t order : 41;              /* Registration sequence number, increasing along service->ordered. */
     enum instance_state state : 4;    /* STATE_NONE while not registered */
     enum instance_state overlaid : 4; /* The stored state under an overlay or a host drain, otherwise STATE_NONE. */
@@ -184,27 +198,33 @@ static inline enum instance_state instance_own_state(const struct instance *i)
 {
     return i->state == STATE_MAINTENANCE ? instance_stored_state(i) : i->state;
 }
-/* The same two, with their findings. */
+/* The same two, with their findings and evidence. */
 static inline struct verdict instance_stored_verdict(const struct instance *i)
 {
-    return verdict_of(instance_stored_state(i), i->stored_finding);
+    struct verdict v = verdict_of(instance_stored_state(i), i->stored_finding);
+    v.evidence = i->stored_evidence;
+    return v;
 }
 static inline struct verdict instance_own_verdict(const struct instance *i)
 {
-    return i->state == STATE_MAINTENANCE ? instance_stored_verdict(i) : verdict_of(i->state, i->finding);
+    if (i->state == STATE_MAINTENANCE)
+        return instance_stored_verdict(i);
+    return (struct verdict){i->state, verdict_of(i->state, i->finding).finding, i->evidence};
 }
 /* Returns the verdict for an instance that had failed when this node last knew. It is doubtful if that is all. */
 static inline struct verdict instance_known_failure(const struct instance *i)
 {
     const struct verdict own = instance_own_verdict(i);
-    return own.state == STATE_CRITICAL ? own : (struct verdict){STATE_CRITICAL, FINDING_FAILING};
+    return own.state == STATE_CRITICAL ? own : verdict_of(STATE_CRITICAL, FINDING_FAILING);
 }
-/* Returns the grade by which names choose. An instance without an address is down, whatever its checks say. */
+/* Returns the finding by which names choose. An instance without an address is down, whatever its checks say. */
+static inline enum finding instance_finding(const struct instance *i)
+{
+    return i->state == STATE_NONE || i->is_unresolved ? FINDING_FAILED : i->finding;
+}
 static inline enum grade instance_grade(const struct instance *i)
 {
-    if (i->state == STATE_NONE || i->is_unresolved)
-        return GRADE_DOWN;
-    return finding_rules[i->finding].grade;
+    return finding_rules[instance_finding(i)].grade;
 }
 /* Returns whether the instance or its host has a drain of any kind. */
 static inline bool instance_is_drained(const struct instance *i)
@@ -233,8 +253,8 @@ struct evidence instance_evidence(const struct instance *i, uint64_t now_ms);
 /* Returns whether the traffic of the instance would go to a standby, because all others of its service that are up
  * have a higher priority value. A suspicion is too little for that, so it is then no evidence. */
 bool instance_has_only_standbys(const struct instance *i);
-/* Grades the evidence, and returns the finding with its state: starting, passing, warning or critical. */
-struct verdict evidence_verdict(const struct evidence *ev);
+/* Returns the outcome of check `k` of instance_check_spec, whichever node runs it. */
+enum check_outcome instance_check_outcome(const struct instance *i, size_t k);
 /* Returns whether this node has accepted or refused a renewal of the instance since the previous call. */
 bool instance_take_heard(struct instance *i);
 
@@ -257,6 +277,16 @@ struct service {
     uint64_t revision;      /* Revision of the latest change to any of its instances. */
     void *publish;          /* Private to the publisher. */
 };
+
+/* Counts the checks that apply to the instance, whichever node runs them: its own, or else that of its service. */
+static inline uint16_t instance_n_check_specs(const struct instance *i)
+{
+    return i->spec->n_checks > 0 ? i->spec->n_checks : i->service->policy.check != NULL;
+}
+static inline const struct check_spec *instance_check_spec(const struct instance *i, size_t k)
+{
+    return i->spec->n_checks > 0 ? &i->spec->more->checks[k] : i->service->policy.check;
+}
 
 /* Returns the answer mode in effect: an operator's override, or else that of the policy. */
 enum answer_mode service_answer_mode(const struct service *s);

@@ -16,7 +16,6 @@
 #include "model/registry/entry.h"
 #include "model/registry/health/check_tags.h"
 #include "model/registry/health/checks.h"
-#include "model/registry/health/evidence.h"
 #include "model/registry/lease/timer.h"
 #include "model/registry/names.h"
 #include "model/registry/private.h"
@@ -241,12 +240,13 @@ static int plan_make(struct registry *r, const struct service_policy *defaults, 
 static void replace_check(struct registry *r, struct entry *e, struct instance_spec *block,
                           struct instance_checks *checks, uint64_t now_ms)
 {
-    const struct evidence ev = evidence_collect(&e->pub, now_ms);
-    const struct verdict health = evidence_verdict(&ev);
+    enum check_outcome outcome = e->pub.state == STATE_CRITICAL ? CHECK_OUTCOME_CRITICAL : CHECK_OUTCOME_PASSING;
+    if (instance_n_checks(&e->pub) > 0 && !e->pub.checks->specs[0].has_tag)
+        outcome = check_outcome(&e->pub.checks->states[0]);
     checks_attach(checks, block, ++r->next_epoch);
     checks_replace(e, checks);
     check_begin(&checks->states[0], &checks->specs[0], now_ms);
-    checks_restore(checks, health);
+    check_restore(&checks->states[0], outcome, false);
     check_tags_resume(e);
 }
 

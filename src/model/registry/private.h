@@ -48,6 +48,7 @@ struct registry {
     uint64_t resumed_ms;                      /* Lease clock time at which the last pause ended, or 0. */
     const char *node;                         /* From registry_set_host, like `addresses`; NULL until then. */
     const struct buf *addresses;
+    const struct node_list *nodes; /* See registry_set_nodes. */
 };
 
 #endif

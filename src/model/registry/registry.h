@@ -164,10 +164,12 @@ void registry_set_rights(struct registry *r, registry_may_write_fn *fn, void *ar
 typedef void registry_lend_fn(void *arg, const struct instance *i, const struct instance_spec *spec,
                               char tags[CHECK_TAGS_SIZE]);
 void registry_set_tag_lender(struct registry *r, registry_lend_fn *fn, void *arg, uint64_t now_ms);
-/* Sets a function that returns whether a name of one of the instance's tags or ports would choose it if it had this
- * grade. The registry itself counts only for the name of each service. */
-typedef bool registry_names_fn(const void *arg, const struct instance *i, enum grade grade);
+/* Sets a function that returns whether a name of one of the instance's tags or ports chooses it. The
+ * registry itself counts only for the name of each service. */
+typedef bool registry_names_fn(const void *arg, const struct instance *i);
 void registry_set_names(struct registry *r, registry_names_fn *fn, const void *arg);
+/* Sets the nodes of the cluster, whose feature level limits what is stored. The list is borrowed, and may be NULL. */
+void registry_set_nodes(struct registry *r, const struct node_list *nodes);
 
 struct silent_counts {
     uint32_t n_hosts, n_silent; /* of the hosts whose clients keep instances registered */

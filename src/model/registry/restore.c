@@ -7,6 +7,7 @@
 #include "model/registry/entry.h"
 #include "model/registry/health/check_tags.h"
 #include "model/registry/health/checks.h"
+#include "model/registry/health/verdict.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/lease/timer.h"
@@ -18,23 +19,26 @@
 
 /* Gives the checks the saved health and the saved check `tags`. The server's downtime says nothing about an instance,
  * so it stays in its names until there is new evidence. */
-static void restore_health(struct registry *r, struct entry *e, const struct store_record *rec, const char *tags)
+static void restore_health(struct registry *r, struct entry *e, const struct store_record *rec, const char *tags,
+                           uint64_t now_ms)
 {
     struct instance_checks *checks = e->pub.checks;
-    const struct verdict saved = verdict_of(rec->state, rec->finding);
-    /* A check's initial status must not revive an instance that has failed since its registration. */
-    checks_restore(checks, saved.finding != FINDING_FAILED ? saved : plain_verdict(STATE_STARTING));
-    if (finding_is_notable(saved.finding)) /* The next grade starts from this one. */
-        entry_set_verdict(r, e, saved);
+    const struct verdict saved = verdict_complete(&e->pub, record_verdict(rec));
+    checks_restore(checks, saved);
     check_tags_restore(checks, tags);
+    overdue_restore(e, saved, now_ms);
+    if (saved.state == STATE_CRITICAL || finding_is_notable(saved.finding)) /* The next grade starts from this one. */
+        entry_set_verdict(r, e, saved);
 
-    /* After a long downtime, a failure is unlikely to be a short pause, so the first result of each check decides. */
+    /* After a long downtime, a failure is unlikely to be a short pause, so the first result of a check decides. It also
+     * ends a failure that keeps the instance down, because the earlier successes towards `rise` are not stored. */
     uint32_t lease_ms = e->pub.spec->lease_ms != 0 ? e->pub.spec->lease_ms : r->options.lease_default_ms;
-    if (rec->downtime_ms < lease_ms || e->pub.is_silent)
-        return;
-    for (size_t k = 0; k < instance_n_checks(&e->pub); k++)
-        checks->states[k].is_assumed =
-            checks->states[k].status != CHECK_NONE && checks->states[k].status != CHECK_CRITICAL;
+    bool is_stale = rec->downtime_ms >= lease_ms && !e->pub.is_silent;
+    for (size_t k = 0; k < instance_n_checks(&e->pub); k++) {
+        struct check_state *c = &checks->states[k];
+        if (c->status != CHECK_NONE)
+            c->is_assumed = c->status == CHECK_CRITICAL ? saved.finding == FINDING_FAILED : is_stale;
+    }
 }
 
 /* Registers a stored instance in the new entry `e`, with a full lease, and reports it. After an error, the entry is
@@ -54,8 +58,7 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
     entry_install(r, e, rec->spec, checks, now_ms);
     e->pub.drains = rec->drains;
     entry_append(r, e, now_ms);
-    restore_health(r, e, rec, spec_check_tags(rec->spec, tags));
-    overdue_restore(e, verdict_of(rec->state, rec->finding), now_ms);
+    restore_health(r, e, rec, spec_check_tags(rec->spec, tags), now_ms);
     e->pub.deadline_ms = lease_end(r, e, now_ms);
     if (rec->state == STATE_LOST) /* The new lease only gives its client time to return. */
         entry_set_verdict(r, e, plain_verdict(STATE_LOST));
@@ -107,7 +110,7 @@ int registry_restore_health(struct registry *r, const struct store_record *rec, 
         return rc;
     enum instance_state old = e->pub.state;
     e->pub.drains = rec->drains;
-    restore_health(r, e, rec, rec->check_tags);
+    restore_health(r, e, rec, rec->check_tags, now_ms);
     if (e->pub.state != old)
         change_add(r, out, e, CHANGE_STATE, old);
     return entry_reconcile(r, e, NULL, now_ms, out);

@@ -18,6 +18,7 @@ static int save_instance(const struct registry *r, const struct instance *i, sto
         .spec = i->spec,
         .state = (uint8_t)instance_own_state(i),
         .finding = (uint8_t)instance_own_verdict(i).finding,
+        .evidence = instance_own_verdict(i).evidence,
         .drains = i->drains,
         .revision = r->revision,
     };

@@ -72,20 +72,20 @@ static inline bool instance_is_served(const struct instance *i)
     return name_has(name_choose(&i->service->tally), instance_grade(i), instance_priority(i));
 }
 
-/* Returns whether the service's name would choose the instance if it had this grade. */
-static inline bool instance_would_be_chosen(const struct instance *i, enum grade grade)
+/* Returns whether the service's name would choose the instance if it had this finding. */
+static inline bool instance_would_be_chosen(const struct instance *i, enum finding finding)
 {
-    return name_would_have(i->service->tally, instance_grade(i), grade, instance_priority(i));
+    return name_would_have(i->service->tally, instance_finding(i), finding, instance_priority(i));
 }
 
-/* Returns whether one of the instance's names would choose it if it had this grade. See registry_set_names. */
-bool instance_would_be_named(const struct instance *i, enum grade grade);
+/* Returns whether one of the instance's names chooses it. See registry_set_names. */
+bool instance_is_named(const struct instance *i);
 
 /* For the registry: counts the instance in the tally of its service. Call it with -1 before its grade or priority
  * changes, and with 1 afterwards. */
 void service_count_grade(const struct instance *i, int change);
 /* For the registry: brings the choice of the service's name up to date with its tally. That costs a pass over the
- * service only if most instances are doubtful and n_at_up_priority is 0. */
+ * service only if it seems overloaded and n_at_up_priority is 0. */
 struct registry;
 void service_choose(struct registry *r, struct service *s);
 

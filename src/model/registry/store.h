@@ -145,8 +145,9 @@ struct store_op {
     const struct registry_setting *setting; /* For STORE_SETTING. The store copies it. */
     /* Set for STORE_PUT, STORE_STATE and STORE_HEALTH. The store takes a reference if it needs it after `submit`. */
     struct instance_spec *spec;
-    uint8_t state;    /* enum instance_state */
-    uint8_t finding;  /* enum finding */
+    uint8_t state;   /* enum instance_state */
+    uint8_t finding; /* enum finding */
+    struct stored_evidence evidence;
     uint32_t drains;  /* enum drain */
     uint64_t hold_ms; /* For STORE_DELETE: how long to block re-registration of the ID, or 0. */
     /* An expiry or health change, which is retried until it commits. Standalone, it applies even if the write fails. */
@@ -178,8 +179,9 @@ struct store_record {
     struct instance_spec *spec; /* NULL unless the record is a registered instance. */
     bool is_saved_health;
     const char *check_tags; /* For saved health: see spec_check_tags. */
-    uint8_t state, finding; /* See verdict_of. */
-    uint32_t drains;        /* enum drain */
+    uint8_t state, finding; /* See record_verdict. */
+    struct stored_evidence evidence;
+    uint32_t drains; /* enum drain */
     /* Remaining time (> 0) of a re-registration block. A store without a clock returns the original duration. A cluster
      * store returns 1 for a block that has expired but is still stored. */
     uint64_t hold_ms;

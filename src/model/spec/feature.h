@@ -11,7 +11,8 @@
 #define MODEL_SPEC_FEATURE_H
 
 #define FEATURE_LEVEL_1_2 2
-#define FEATURE_LEVEL_OWN FEATURE_LEVEL_1_2
+#define FEATURE_LEVEL_2_0 3
+#define FEATURE_LEVEL_OWN FEATURE_LEVEL_2_0
 
 /* The oldest release that this one works beside. */
 #define FEATURE_LEVEL_OLDEST   FEATURE_LEVEL_1_2
@@ -19,7 +20,8 @@
 
 /* The value of each feature is the level that it needs. Delete a feature once FEATURE_LEVEL_OLDEST has it. */
 enum feature {
-    FEATURE_BASELINE = FEATURE_LEVEL_OLDEST, /* All that the oldest release knows, which may be used without asking. */
+    /* Stored evidence, the findings `unsteady` and `error`, and REPORT with both WARNING and FAILING. */
+    FEATURE_EVIDENCE = FEATURE_LEVEL_2_0,
 };
 
 #endif

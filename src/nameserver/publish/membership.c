@@ -124,7 +124,7 @@ struct publish_membership publish_tagged(const struct publisher *p, const struct
     return judge(p, i, n != NULL ? pub_latest_list(n) : NULL, (struct served_name){0}, false);
 }
 
-bool publish_would_choose(const void *publisher, const struct instance *i, enum grade grade)
+bool publish_would_choose(const void *publisher, const struct instance *i)
 {
     char label[LISTED_LABEL_SIZE];
     for (size_t name = LISTED_SERVICE + 1; i->publish != NULL && name < listed_count(i->spec); name++) {
@@ -132,7 +132,8 @@ bool publish_would_choose(const void *publisher, const struct instance *i, enum 
         if (listed_label(i->spec, name, label))
             list = listed_members(publisher, i, name, label);
         member_slot slot = member_find(list, member_key(i->publish));
-        if (slot != 0 && name_would_have(member_list_tally(list), slot_grade(slot), grade, instance_priority(i)))
+        if (slot != 0 &&
+            name_would_have(member_list_tally(list), slot_finding(slot), instance_finding(i), instance_priority(i)))
             return true;
     }
     return false;

@@ -73,7 +73,7 @@ static void add_to_region(struct pub_region *r, member_slot slot, uint64_t weigh
 static void add_weight(struct pub_region *by_region, size_t n, member_slot slot, int sign)
 {
     size_t region = slot_region(slot);
-    if ((slot & MEMBER_EXPECTED) == 0 || region > n)
+    if (slot_mark(slot) < MARK_PASSED || region > n)
         return;
     uint64_t weight = (uint64_t)(sign * slot_member(slot)->spec->weight);
     if (region != 0) {
@@ -115,7 +115,7 @@ member_slot pub_slot_with_region(const void *regions, member_slot slot)
     uint8_t flags = slot_flags(slot) & (uint8_t)~MEMBER_REGIONAL;
     if (region != 0 || spec_extra(m->spec)->n_addresses > 0)
         flags |= MEMBER_REGIONAL;
-    return member_slot_new(m, flags, region) | (slot & MEMBER_ANY_MARK);
+    return member_slot_new(m, flags, region) | slot_mark(slot);
 }
 
 int pub_regions_assign(struct publisher *p, struct pub_name *n)

@@ -367,6 +367,7 @@ static void do_restore(struct registry_fixture *w, const struct words *a)
                                .spec = d,
                                .state = (uint8_t)script_state(script_option(a, "state", 0)),
                                .finding = (uint8_t)finding_parse(cstr_or_empty(script_option(a, "finding", 0))),
+                               .evidence = stored_evidence_parse(script_option(a, "evidence", 0)),
                                .drains = script_option(a, "draining", 0) != NULL,
                                .downtime_ms = downtime != NULL ? script_ms(downtime) : UINT64_MAX,
                                .hold_ms = hold != NULL ? script_ms(hold) : 0};
@@ -386,6 +387,7 @@ static void do_restore_health(struct registry_fixture *w, const struct words *a)
                                  .check_tags = tags != NULL ? tags : "",
                                  .state = (uint8_t)script_state(script_option(a, "state", 0)),
                                  .finding = (uint8_t)finding_parse(cstr_or_empty(script_option(a, "finding", 0))),
+                                 .evidence = stored_evidence_parse(script_option(a, "evidence", 0)),
                                  .drains = script_option(a, "draining", 0) != NULL,
                                  .downtime_ms = script_ms(script_option(a, "away", 0))};
     int rc = registry_restore_health(w->registry, &saved, w->now_ms, &w->effects);

@@ -95,6 +95,7 @@ static void do_replicate(struct registry_fixture *w, const struct words *a)
                                .spec = is_instance ? script_spec(w, a) : NULL,
                                .state = (uint8_t)script_state(script_option(a, "state", 0)),
                                .finding = (uint8_t)finding_parse(cstr_or_empty(script_option(a, "finding", 0))),
+                               .evidence = stored_evidence_parse(script_option(a, "evidence", 0)),
                                .drains = script_option(a, "draining", 0) != NULL,
                                .hold_ms = hold != NULL ? script_ms(hold) : 0,
                                .remote_owner = find_owner(w, script_option(a, "owner", 0)),

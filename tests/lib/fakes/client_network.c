@@ -142,7 +142,7 @@ static void grant(const struct reply *request, struct buf *out)
 {
     const char *command = request->items[0].text;
     if (strcmp(command, "HELLO") == 0)
-        buf_puts(out, "%2\r\n+rollcall_protocol\r\n:1\r\n+feature_level\r\n:2\r\n");
+        buf_puts(out, "%2\r\n+rollcall_protocol\r\n:1\r\n+feature_level\r\n:3\r\n");
     else if (strcmp(command, "HEARTBEAT") == 0)
         buf_puts(out, ":0\r\n"); /* The server wants no more of them. */
     else if (strcmp(command, "REGISTER") == 0)

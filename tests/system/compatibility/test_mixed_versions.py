@@ -1,6 +1,7 @@
 """Nodes and clients of the previous release (tests/lib/old_release) work with today's; see docs/compatibility.md."""
 
 import contextlib
+import functools
 import json
 import os
 import socket
@@ -12,6 +13,7 @@ import redis
 
 import hosts
 from certificates import Authority
+from checked_service import A, B, C, CheckedService, for_each
 from cli_process import CliProcess
 from listing import instance, listed, pairs
 from ports import free_port
@@ -241,6 +243,51 @@ def test_nodes_are_upgraded_one_at_a_time(cluster, server, programs):
     c.wait_answer("web", [STEADY, CHANGING])
     own_level = feature_level(server())
     wait_until(lambda: feature_level(a) == feature_level(b) == own_level)
+
+
+def test_nodes_agree_on_503_and_429_before_and_after_the_last_upgrade(mixed, start_agent, programs, server, tmp_path):
+    nodes = [mixed["old"], mixed["new"]]
+
+    def n_critical(web):
+        return [[row["state"] for row in listed(node, web.name)].count("critical") for node in nodes]
+
+    def beside_the_old_node(web):
+        health, roles = zip(*(web.add(address, "", "tag=active") for address in (A, B, C)))
+        wait_until(lambda: web.has(A, B, C, tag="active"))
+        roles[1].status = roles[2].status = 503
+        web.soon_has(A, tag="active")
+        roles[0].status = roles[1].status = 429
+        wait_until(lambda: 429 in roles[0].counts and 429 in roles[1].counts)
+        web.keeps(A, tag="active", n_probes=2)
+        roles[1].status = 200
+        wait_until(lambda: web.has(B, tag="active"))
+
+        health[1].status = health[2].status = 503
+        wait_until(lambda: n_critical(web) == [2, 2])
+        web.soon_has(A, B, C)
+        web.keeps(A, B, C)
+        health[1].status = health[2].status = 200
+        wait_until(lambda: n_critical(web) == [0, 0])
+        return health[1:]
+
+    def after_the_upgrade(web):
+        for endpoint in majority[web]:
+            endpoint.status = 503
+        web.soon_has(A)
+        web.keeps(A)
+
+    with contextlib.ExitStack() as stack:
+        checkers = {f"{r}-agent": functools.partial(start_agent, programs=programs[r]) for r in programs}
+        services = [stack.enter_context(CheckedService(f"{name}-from-{order[0].node}", order, start, tmp_path))
+                    for name, start in {"server": None, **checkers}.items() for order in (nodes, nodes[::-1])]
+        majority = for_each(services, beside_the_old_node)
+        mixed["old"].use_programs(programs["new"])
+        mixed["old"].restart()
+        own_level = feature_level(server())
+        wait_until(lambda: all(feature_level(node) == own_level for node in nodes))
+        for_each(services, after_the_upgrade)
+        assert not any("BADARG" in agent.log() for web in services for agent in web.agents)
+        assert_nothing_was_rejected(nodes)
 
 
 def test_client_passes_over_an_old_node_that_is_starting(server, cluster, programs):

@@ -313,18 +313,18 @@ static void a_failure_is_reported_with_its_kind_and_duration(void **state)
     }
 }
 
-static void a_recovering_check_reports_the_mildest_failure(void **state)
+static void a_recovering_check_reports_its_latest_failure(void **state)
 {
     struct fixture *f = *state;
     assert_int_equal(put(f->source, "k", "10.0.0.2", "tcp://:80 fall=1 rise=3", plain), 0);
     run_probe(f, CHECK_PASSING, "connected");
     run_probe(f, CHECK_CRITICAL, "connection refused");
     run_probe(f, CHECK_PASSING, "connected");
-    assert_int_equal(only_item(f)->reports[0].stated.failure, FAILURE_TIMEOUT);
+    assert_int_equal(only_item(f)->reports[0].stated.failure, FAILURE_REFUSED);
     assert_false(only_item(f)->reports[0].stated.is_provisional);
 }
 
-static void a_rate_limited_tag_check_reports_nothing(void **state)
+static void a_rate_limited_tag_check_reports_a_provisional_warning(void **state)
 {
     struct fixture *f = *state;
     const struct probe_result limited = {.status = CHECK_WARNING, .is_rate_limited = true, .summary = "HTTP 429"};
@@ -332,8 +332,8 @@ static void a_rate_limited_tag_check_reports_nothing(void **state)
     run_probe(f, CHECK_PASSING, "HTTP 200");
     uint64_t probe = next_probe(f).probe;
     inventory_done(f->inventory, probe, &limited, f->now_ms);
-    assert_int_equal(only_item(f)->reports[0].stated.status, CHECK_NONE);
-    assert_false(only_item(f)->awaits_result);
+    assert_int_equal(only_item(f)->reports[0].stated.status, CHECK_WARNING);
+    assert_true(only_item(f)->reports[0].stated.is_provisional);
 }
 
 static void a_result_does_not_stand_in_for_the_health_of_the_source(void **state)
@@ -363,8 +363,8 @@ int main(void)
         TEST(ids_follow_the_address_of_the_host),
         cmocka_unit_test(errors_are_reported_before_and_after_the_address_is_known),
         TEST(a_failure_is_reported_with_its_kind_and_duration),
-        TEST(a_recovering_check_reports_the_mildest_failure),
-        TEST(a_rate_limited_tag_check_reports_nothing),
+        TEST(a_recovering_check_reports_its_latest_failure),
+        TEST(a_rate_limited_tag_check_reports_a_provisional_warning),
         TEST(a_result_does_not_stand_in_for_the_health_of_the_source),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

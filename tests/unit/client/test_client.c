@@ -15,7 +15,7 @@
 #include "client/spec_request.h"
 
 #define HELLO_LEVEL_0 "%1\r\n+rollcall_protocol\r\n:1\r\n"
-#define HELLO_LEVEL_2 "%2\r\n+rollcall_protocol\r\n:1\r\n+feature_level\r\n:2\r\n"
+#define HELLO_LEVEL_3 "%2\r\n+rollcall_protocol\r\n:1\r\n+feature_level\r\n:3\r\n"
 
 static const struct client_options options = {.server = "a,b,c", .timeout_ms = 10000, .interrupt_fd = -1};
 
@@ -42,7 +42,7 @@ static bool may_use_later(struct client *c, int server, const char *reply)
 {
     assert_int_equal(write(server, reply, strlen(reply)), strlen(reply));
     c->hello_ms = clock_mono_ms() - CLIENT_FEATURES_MS;
-    return client_may_use(c, FEATURE_BASELINE);
+    return client_may_use(c, FEATURE_EVIDENCE);
 }
 
 static void level_rises_and_falls(void **state)
@@ -50,8 +50,8 @@ static void level_rises_and_falls(void **state)
     struct client c;
     int server = connect_client(&c);
     assert_false(may_use_later(&c, server, HELLO_LEVEL_0));
-    assert_true(may_use_later(&c, server, HELLO_LEVEL_2));
-    assert_true(client_may_use(&c, FEATURE_BASELINE)); /* A recent HELLO is not repeated. */
+    assert_true(may_use_later(&c, server, HELLO_LEVEL_3));
+    assert_true(client_may_use(&c, FEATURE_EVIDENCE)); /* A recent HELLO is not repeated. */
     assert_false(may_use_later(&c, server, HELLO_LEVEL_0));
     client_close(&c);
     close(server);
@@ -63,7 +63,7 @@ static void failed_hello_fails_the_next_request_and_skips_no_server(void **state
     struct reply reply;
     struct err e;
     int server = connect_client(&c);
-    assert_true(may_use_later(&c, server, HELLO_LEVEL_2));
+    assert_true(may_use_later(&c, server, HELLO_LEVEL_3));
     assert_false(may_use_later(&c, server, "invalid\r\n"));
     assert_int_equal(client_call(&c, (const char *const[]){"PING"}, 1, &reply, &e), ERR_IO);
     assert_string_equal(e.text, "rollcalld at a: connection lost");

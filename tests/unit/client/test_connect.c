@@ -297,10 +297,10 @@ static void feature_level_is_asked_for_again_when_it_is_old(void **state)
     assert_opens('a', 0);
     net_reply("HELLO", HELLO_LEVEL_0("1.2.0"));
     fake_now_ms += CLIENT_FEATURES_MS - 1;
-    assert_true(client_may_use(&client, FEATURE_BASELINE));
+    assert_true(client_may_use(&client, FEATURE_EVIDENCE));
     fake_now_ms++;
-    assert_false(client_may_use(&client, FEATURE_BASELINE));
-    assert_false(client_may_use(&client, FEATURE_BASELINE));
+    assert_false(client_may_use(&client, FEATURE_EVIDENCE));
+    assert_false(client_may_use(&client, FEATURE_EVIDENCE));
     assert_int_equal(net.n_hellos, 2);
 }
 
@@ -317,11 +317,11 @@ static void no_feature_is_used_without_a_valid_hello(void **state)
 {
     assert_opens('a', 0);
     client_close(&client);
-    assert_false(client_may_use(&client, FEATURE_BASELINE));
-    net_reply("HELLO", "%2\r\n+rollcall_protocol\r\n:99\r\n+feature_level\r\n:2");
+    assert_false(client_may_use(&client, FEATURE_EVIDENCE));
+    net_reply("HELLO", "%2\r\n+rollcall_protocol\r\n:99\r\n+feature_level\r\n:3");
     assert_int_equal(client_open_transport(&client, &e), 0);
     fake_now_ms += CLIENT_FEATURES_MS;
-    assert_false(client_may_use(&client, FEATURE_BASELINE));
+    assert_false(client_may_use(&client, FEATURE_EVIDENCE));
 }
 
 static void timeout_on_an_unusual_port_gets_a_hint(void **state)

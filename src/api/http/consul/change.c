@@ -132,7 +132,7 @@ static enum http_outcome report(struct http_call *call, enum check_status status
         return fail_without_ttl(call);
     if (!http_is_allowed(call, RIGHT_WRITE, i->service->name))
         return consul_deny(call);
-    if (http_check_spec(i, check)->type != CHECK_TTL)
+    if (instance_check_spec(i, check)->type != CHECK_TTL)
         return fail_without_ttl(call);
 
     prepare_event(call, EVENT_REPORT, i);

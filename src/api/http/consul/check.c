@@ -13,12 +13,10 @@
  * controls a tag always passes, because clients would otherwise drop every instance that lacks the tag. */
 static enum check_status status_at(const struct instance *i, uint16_t k, enum check_status overall)
 {
-    if (http_check_spec(i, k)->has_tag)
+    if (instance_check_spec(i, k)->has_tag)
         return CHECK_PASSING;
-    enum check_status status;
-    if (k < instance_n_checks(i))
-        status = i->checks->states[k].status;
-    else /* This node does not run the check. A catalog check has its status in the metadata. */
+    enum check_status status = outcome_status(instance_check_outcome(i, k));
+    if (status == CHECK_NONE) /* A catalog check has its status in the metadata. */
         status = spec_external_status(i->spec, k);
     return status == CHECK_NONE ? overall : MIN(status, overall);
 }
@@ -62,7 +60,7 @@ static void fill_real(const struct instance *i, uint16_t k, enum check_status ov
     out->public_len = k < instance_n_checks(i) ? i->checks->states[k].public_len : 0;
     out->is_remote = k >= instance_n_checks(i) && spec_external_status(i->spec, k) == CHECK_NONE;
     out->notes = cstr_or_empty(notes);
-    out->type = consul_type_name(http_check_spec(i, k)->type);
+    out->type = consul_type_name(instance_check_spec(i, k)->type);
 }
 
 /* Builds the synthetic critical check for an instance state that the real checks do not explain. */
@@ -96,7 +94,7 @@ static bool needs_synthetic_check(const struct instance *i, enum check_status ov
     if (i->drains != 0 || i->is_host_drained)
         return true;
     enum check_status worst = CHECK_PASSING;
-    for (uint16_t k = 0; k < http_n_checks(i); k++) {
+    for (uint16_t k = 0; k < instance_n_check_specs(i); k++) {
         enum check_status status = status_at(i, k, overall);
         worst = MAX(worst, status);
     }
@@ -105,7 +103,7 @@ static bool needs_synthetic_check(const struct instance *i, enum check_status ov
 
 bool consul_check_at(const struct instance *i, enum check_status overall, uint16_t k, struct consul_check *out)
 {
-    uint16_t n_real = http_n_checks(i);
+    uint16_t n_real = instance_n_check_specs(i);
     if (k < n_real) {
         fill_real(i, k, overall, out);
         return true;

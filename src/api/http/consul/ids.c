@@ -313,7 +313,7 @@ static bool http_has_check(const struct instance *i, const char *check_id, uint1
     *check = 0;
     if (i == NULL)
         return false;
-    for (uint16_t k = 0; k < http_n_checks(i); k++) {
+    for (uint16_t k = 0; k < instance_n_check_specs(i); k++) {
         char id[HTTP_ID_MAX];
         if (strcmp(http_check_id(i, k, id), check_id) == 0) {
             *check = k;
@@ -625,13 +625,6 @@ bool http_is_node_guest(const struct instance *i, const struct instance *founder
 
 /* ── ID formatting ── */
 
-uint16_t http_n_checks(const struct instance *i)
-{
-    if (i->spec->n_checks > 0)
-        return i->spec->n_checks;
-    return instance_n_checks(i);
-}
-
 char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX])
 {
     const char *id = spec_meta(i->spec, META_ID);
@@ -642,19 +635,12 @@ char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX])
     return out;
 }
 
-const struct check_spec *http_check_spec(const struct instance *i, uint16_t check)
-{
-    if (i->spec->n_checks > 0)
-        return &i->spec->more->checks[check];
-    return &i->checks->specs[check];
-}
-
 char *http_check_id(const struct instance *i, uint16_t check, char out[HTTP_ID_MAX])
 {
     char service_id[HTTP_ID_MAX];
     const char *id = spec_check_meta(i->spec, META_CHECK, check);
     if (id == NULL)
-        return check_default_id(http_service_id(i, service_id), check, http_n_checks(i), out);
+        return check_default_id(http_service_id(i, service_id), check, instance_n_check_specs(i), out);
     snprintf(out, HTTP_ID_MAX, "%s", id);
     return out;
 }

@@ -56,9 +56,6 @@ const struct instance *http_ids_node_founder(const struct http_server *s, const 
 /* Returns true if the instance neither describes its node nor keeps others from using it. */
 bool http_is_node_guest(const struct instance *i, const struct instance *founder);
 
-/* Counts the instance's own checks or those inherited from its service, even if another node runs them. */
-uint16_t http_n_checks(const struct instance *i);
-const struct check_spec *http_check_spec(const struct instance *i, uint16_t check); /* check < http_n_checks */
 /* Formats the instance's Consul ServiceID: the one in its metadata, or else SERVICE:ID. Returns `out`. */
 char *http_service_id(const struct instance *i, char out[HTTP_ID_MAX]);
 /* Formats the Consul CheckID of the check with this index: the one in the metadata, or else the default. Returns

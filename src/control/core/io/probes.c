@@ -224,9 +224,11 @@ static bool is_misdirected(const struct probes *p, const struct probe_job *job)
         host = spec_keeper_host(job->spec);
     else if (spec_is_silent(job->spec)) /* It is imported from Consul. */
         host = spec_meta(job->spec, META_NODE_ADDRESS);
-    if (host == NULL || strcmp(job->check_spec->text, PORT_PROBE) != 0)
+    if (host == NULL)
         return false;
-    if (spec_is_checked_by_server(job->spec, job->instance->service->policy.check)) /* A user has asked for it. */
+    bool is_users_check =
+        job->check_spec->has_tag || spec_is_checked_by_server(job->spec, job->instance->service->policy.check);
+    if (is_users_check)
         return false;
     const char *target = spec_target(job->spec, job->resolved, address);
     if (strcmp(host, nodes_own_host(p->deps.nodes)) == 0 || strcmp(host, target) == 0 || host_is_loopback(host))

@@ -429,6 +429,7 @@ static struct sqlite_write *make_instance_write(const struct store_op *op, const
         .kind = op->kind,
         .state = op->state,
         .finding = op->finding,
+        .evidence = op->evidence,
         .drains = op->drains,
         .is_forced = op->is_forced,
     };

@@ -43,6 +43,7 @@ static int insert_instance(struct sqlite_writer *w, const struct sqlite_copy_row
         .id = spec->id,
         .state = row->state,
         .finding = row->finding,
+        .evidence = row->evidence,
         .drains = row->drains,
         .check_tags = spec_check_tags(spec, tags),
         .address = spec_address(spec, address),

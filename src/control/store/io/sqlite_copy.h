@@ -13,7 +13,8 @@ struct sqlite_copy_row {
     const char *service;
     struct instance_spec *spec;
     uint8_t state, finding; /* See verdict_of. */
-    uint32_t drains;        /* enum drain */
+    struct stored_evidence evidence;
+    uint32_t drains; /* enum drain */
 };
 
 struct sqlite_copy {

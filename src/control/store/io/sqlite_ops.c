@@ -7,7 +7,7 @@
 #include "model/spec/spec.h"
 
 #define NAME_KEY_SIZE   (SERVICE_NAME_MAX + INSTANCE_ID_MAX + 2)
-#define STATE_TEXT_SIZE 32
+#define STATE_TEXT_SIZE (32 + STORED_EVIDENCE_TEXT_SIZE)
 
 /* Writes SERVICE/ID in folded form. Returns false if a name is too long. */
 static bool make_key(const struct sqlite_write *op, char key[NAME_KEY_SIZE])
@@ -33,12 +33,16 @@ static struct sqlite_row named_row(enum sqlite_table table, const char *key, con
 /* The row borrows `state`. */
 static void set_health(struct sqlite_row *row, const struct sqlite_write *op, char state[STATE_TEXT_SIZE])
 {
-    const char *name = instance_state_name((enum instance_state)op->state);
-    if (finding_is_notable(op->finding)) {
-        snprintf(state, STATE_TEXT_SIZE, "%s %s", name, finding_rules[op->finding].name);
-        name = state;
+    char *end = stpcpy(state, instance_state_name((enum instance_state)op->state));
+    if (finding_is_notable(op->finding) || op->evidence.is_recorded) {
+        *end++ = ' ';
+        end = stpcpy(end, finding_rules[op->finding].name);
     }
-    row->fields[COLUMN_STATE] = sqlite_text(name);
+    if (op->evidence.is_recorded) {
+        *end++ = ' ';
+        (void)stored_evidence_format(op->evidence, end);
+    }
+    row->fields[COLUMN_STATE] = sqlite_text(state);
     row->fields[COLUMN_DRAINING] = sqlite_integer(op->drains);
     row->fields[COLUMN_CHECK_TAGS] = sqlite_text(op->check_tags);
 }

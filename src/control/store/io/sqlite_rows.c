@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/io/clock.h"
+#include "base/text/cstr.h"
 #include "model/registry/registry.h"
 #include "model/spec/spec_text.h"
 #include "base/text/ascii.h"
@@ -50,6 +51,17 @@ static const char *number_at(const struct sqlite_row *row, int column, char out[
     return out;
 }
 
+/* Reads a finding, which a space and the evidence may follow. */
+static void read_finding(const char *text, struct store_record *rec)
+{
+    char name[32];
+    const char *space = strchr(text, ' ');
+    CSTR_COPY_UNTIL(name, text, " ");
+    rec->finding = (uint8_t)finding_parse(name);
+    if (space != NULL)
+        rec->evidence = stored_evidence_parse(space + 1);
+}
+
 /* Reads a state, which a space and a finding may follow. */
 static int read_state(const char *text, struct store_record *rec, struct err *e)
 {
@@ -58,7 +70,8 @@ static int read_state(const char *text, struct store_record *rec, struct err *e)
         if (rest == NULL || (rest[0] != '\0' && rest[0] != ' '))
             continue;
         rec->state = (uint8_t)s;
-        rec->finding = (uint8_t)(rest[0] == ' ' ? finding_parse(rest + 1) : FINDING_NONE);
+        if (rest[0] == ' ')
+            read_finding(rest + 1, rec);
         return 0;
     }
     return err_set(e, ERR_FORMAT, "unknown state \"%.32s\"", text);

@@ -16,7 +16,8 @@
  *     total          n_rows, sum, last_commit: the struct sqlite_total that the key names, and the number of the
  *                    commit that last changed it
  *
- * A state may be followed by a finding (model/registry/grade/grade.h), as in "critical refused".
+ * A state may be followed by a finding (model/registry/grade/grade.h), and that by the evidence
+ * (model/registry/stored_evidence.h), as in "critical refused passing,refused".
  *
  * A checksum reveals a changed row, and a total reveals a row that has vanished or come back. */
 #ifndef CONTROL_STORE_IO_SQLITE_TABLE_H

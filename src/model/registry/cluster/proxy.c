@@ -22,6 +22,7 @@
 #include "model/registry/entry.h"
 #include "model/registry/health/check_tags.h"
 #include "model/registry/health/results.h"
+#include "model/registry/health/verdict.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/private.h"
 #include "model/registry/write/commit.h"
@@ -149,7 +150,7 @@ static int adopt(struct registry *r, struct op *op, uint64_t now_ms, struct effe
         return 0;
     }
     op->drains = e->pub.drains;
-    op->verdict = must_fail ? plain_verdict(STATE_CRITICAL) : v;
+    op->verdict = must_fail ? verdict_of_dead_node(&e->pub) : v;
     op_persist(r, op, STORE_STATE, out);
     return 0;
 }
@@ -303,15 +304,12 @@ static void handle_failure(struct registry *r, const struct op *op, const struct
     reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", failure_message(op, update));
 }
 
-/* Starts the checks of an instance that this node has taken over, from the spec and the state that it had before. If
- * this node already ran them for the owner (`was_stand_in`), they keep their results, and only the TTL checks restart
- * their countdown. */
-static void take_over_checks(struct entry *e, struct instance_spec *old_spec, struct verdict old, bool was_stand_in,
-                             uint64_t now_ms)
+/* Completes the checks of an instance that this node has taken over. If it already ran them for the owner
+ * (`was_stand_in`), they keep their results, and only the TTL checks restart their countdown. */
+static void take_over_checks(struct entry *e, bool was_stand_in, uint64_t now_ms)
 {
     struct instance_checks *checks = e->pub.checks;
     if (!was_stand_in) {
-        entry_inherit_remote_checks(e, old_spec, old);
         check_tags_resume(e);
         return;
     }
@@ -339,11 +337,7 @@ static bool commit_put(struct registry *r, struct op *op, const struct store_upd
 {
     struct entry *e = op->entry;
     const struct node_info *previous = e->pub.remote_owner;
-    struct instance_spec *old_spec = e->pub.spec; /* It stays alive until the next step. */
     bool is_takeover = previous != NULL;
-    struct verdict old = op->verdict;
-    if (is_takeover && !spec_same_checks(old_spec, op->spec))
-        old = instance_own_verdict(&e->pub); /* op->verdict includes the new checks. */
     bool was_stand_in = is_takeover && instance_n_checks(&e->pub) > 0;
     bool must_restart = op->cause == OP_REPORT || r->is_paused;
     entry_set_remote_owner(e, NULL);
@@ -351,7 +345,7 @@ static bool commit_put(struct registry *r, struct op *op, const struct store_upd
     if (update->remote_owner != NULL)
         entry_hand_over(e, update->remote_owner);
     else if (is_takeover)
-        take_over_checks(e, old_spec, old, was_stand_in, now_ms);
+        take_over_checks(e, was_stand_in, now_ms);
     if (is_takeover && op->cause == OP_ADOPT) {
         overdue_restore(e, op->verdict, now_ms);
         overdue_adopt(e, previous);

@@ -22,6 +22,7 @@
 #include "model/registry/entry.h"
 #include "model/registry/health/check_tags.h"
 #include "model/registry/health/checks.h"
+#include "model/registry/health/verdict.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/lease/timer.h"
@@ -69,20 +70,30 @@ static bool has_failed_with_node(const struct store_record *rec)
     return cstr_equal(rec->health_reason, NODE_DOWN_REASON);
 }
 
+static void forget_results(struct entry *e)
+{
+    checks_restore(e->pub.checks, verdict_of_dead_node(&e->pub));
+    check_tags_restore(e->pub.checks, "");
+}
+
 /* Gives a full lease to an instance that a replicated record assigns to this node. If this node did not own it before,
- * its checks continue from the record's state and check tags, unless it failed only because its node was down. */
+ * its checks continue from the record's evidence and check tags, unless it failed only because its node was down. */
 static void start_local_lease(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
     const struct store_record *rec = c->rec;
-    struct verdict v = verdict_of(rec->state, rec->finding);
+    struct verdict v = verdict_complete(&e->pub, record_verdict(rec));
     e->pub.deadline_ms = lease_end(r, e, now_ms);
     overdue_restore(e, v, now_ms);
     bool is_newly_owned = e->pub.remote_owner != NULL || e->pub.state == STATE_NONE;
-    if (!is_newly_owned || has_failed_with_node(rec))
+    if (!is_newly_owned)
         return;
+    if (has_failed_with_node(rec)) {
+        forget_results(e);
+        return;
+    }
     if (rec->has_failed_since)
-        v = instance_known_failure(&e->pub);
+        v = verdict_complete(&e->pub, instance_known_failure(&e->pub));
     if (!c->keeps_results)
         checks_restore(e->pub.checks, v);
     check_tags_resume(e);
@@ -101,8 +112,7 @@ static void change_owner(struct registry *r, const struct replica_update *c, uin
         start_local_lease(r, c, now_ms);
     } else if (has_failed_with_node(c->rec) && instance_n_checks(&e->pub) > 0) {
         /* This process was suspended, so it has only outdated results. */
-        checks_restore(e->pub.checks, plain_verdict(STATE_STARTING));
-        check_tags_restore(e->pub.checks, "");
+        forget_results(e);
         e->pub.checks->epoch = ++r->next_epoch;
     }
     entry_set_remote_owner(e, c->rec->remote_owner);
@@ -116,6 +126,9 @@ static void set_overlay(struct registry *r, struct entry *e, struct verdict v)
     bool is_stored = e->pub.state == stored.state && e->pub.finding == stored.finding;
     e->pub.overlaid = is_stored ? STATE_NONE : stored.state;
     e->pub.stored_finding = stored.finding;
+    e->pub.stored_evidence = stored.evidence;
+    if (is_stored)
+        e->pub.evidence = stored.evidence;
 }
 
 /* Returns whether another node may have acknowledged a renewal of this node's lease with the write (rule 2). A resync
@@ -133,7 +146,7 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
     struct entry *e = c->entry;
     struct instance_spec *old_spec = e->pub.spec;
     enum instance_state old = e->pub.state;
-    const struct verdict known = verdict_of(old, e->pub.finding);
+    const struct verdict known = {old, verdict_of(old, e->pub.finding).finding, e->pub.evidence};
     const struct verdict failure = instance_known_failure(&e->pub);
     update_spec(r, c, now_ms);
     change_owner(r, c, now_ms);
@@ -141,7 +154,7 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
         entry_append(r, e, now_ms);
     e->pub.drains = c->rec->drains;
     e->pub.has_passed = c->rec->has_passed;
-    entry_set_verdict(r, e, verdict_of(c->rec->state, c->rec->finding));
+    entry_set_verdict(r, e, record_verdict(c->rec));
     if (c->keeps_results)
         set_overlay(r, e, known);
     else if (c->rec->has_failed_since) /* A failure is known that the store does not have yet. */
@@ -176,6 +189,12 @@ static void remove_instance(struct registry *r, struct entry *e, const struct st
     e->pub.hold_author = rec->drains;
 }
 
+static bool repeats_verdict(const struct instance *i, const struct store_record *rec)
+{
+    const struct verdict stored = instance_stored_verdict(i);
+    return verdict_equal(record_verdict(rec), stored) && !stored_evidence_is_new(rec->evidence, stored.evidence);
+}
+
 /* Counts another node's write towards the rate of the client that requested it, or else of the author whose
  * checks have caused it. A write that only renews the lease does not count. */
 static void count_write(struct registry *r, const struct replica_update *c, uint64_t now_ms)
@@ -184,8 +203,7 @@ static void count_write(struct registry *r, const struct replica_update *c, uint
     const struct store_record *rec = c->rec;
     if (rec->spec == NULL)
         return;
-    const struct verdict stored = instance_stored_verdict(i);
-    bool has_new_state = stored.state != STATE_LOST && !verdict_equal(verdict_of(rec->state, rec->finding), stored);
+    bool has_new_state = instance_stored_state(i) != STATE_LOST && !repeats_verdict(i, rec);
     if (c->kind == CHANGE_STATE && !has_new_state && rec->drains == i->drains)
         return;
     if (rec->actor != NULL)
@@ -234,7 +252,9 @@ static bool is_state_probed(const struct instance *i)
         if (i->checks->specs[k].type == CHECK_TTL || !is_supported)
             return false;
     }
-    return worst == check_status_of(plain_verdict(i->state), &i->checks->specs[0]);
+    if (worst == CHECK_CRITICAL)
+        return i->state == STATE_CRITICAL;
+    return i->state == (worst == CHECK_WARNING ? STATE_WARNING : STATE_PASSING);
 }
 
 /* Returns whether a write that leaves the spec as it is has no news of the instance's health, so that the overlay and a
@@ -246,7 +266,7 @@ static bool outlasts_write(const struct registry *r, const struct instance *i, c
     bool follows_checks = i->state <= STATE_CRITICAL && stored <= STATE_CRITICAL && rec->state <= STATE_CRITICAL;
     if (instance_n_checks(i) == 0 || !follows_checks || has_failed_with_node(rec))
         return false;
-    bool is_repeated = verdict_equal(verdict_of(rec->state, rec->finding), instance_stored_verdict(i));
+    bool is_repeated = repeats_verdict(i, rec);
     if (i->remote_owner == NULL)
         return rec->remote_owner == NULL && is_repeated;
     if (is_repeated)
@@ -377,34 +397,51 @@ static int handle_orphaned(struct registry *r, const struct store_record *rec, e
 
 /* ── overlays, stand-ins and pauses ── */
 
+/* A stand-in may never get the reports of an agent, so those checks follow what the owner says of them. */
+static void follow_owner(struct instance *i, struct verdict v, uint64_t now_ms)
+{
+    for (size_t k = 0; k < instance_n_checks(i); k++) {
+        struct check_state *c = &i->checks->states[k];
+        if (!i->checks->specs[k].is_delegated || i->checks->specs[k].has_tag || check_has_results(c))
+            continue;
+        check_restore(c, stored_outcome(v.evidence, k), v.finding == FINDING_UNSTEADY);
+        c->since_ms = now_ms;
+    }
+}
+
 int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct instance *i = registry_find(r, ev->service, ev->id);
     int rc = effects_reserve(out, 1, 0);
     if (rc != 0 || i == NULL)
         return rc;
+    if (i->remote_owner != NULL && ev->u.overlay.evidence.is_recorded)
+        follow_owner(i, ev->u.overlay, now_ms);
+    if (verdict_equal(ev->u.overlay, instance_own_verdict(i))) { /* Watchers do not see the evidence. */
+        set_overlay(r, entry_of(i), ev->u.overlay);
+        i->service->check_changes++;
+        return 0;
+    }
     enum instance_state old = i->state;
     enum finding old_finding = i->finding;
-    if (finding_rules[old_finding].is_from_silent_client && ev->u.overlay.finding == FINDING_NONE &&
+    if (finding_rules[old_finding].is_from_silent_client && ev->u.overlay.finding <= FINDING_UNSTEADY &&
         i->remote_owner == NULL)
         (void)overdue_restart(entry_of(i), now_ms);
     set_overlay(r, entry_of(i), ev->u.overlay);
     if (i->remote_owner == NULL) { /* What the overlay has learned about the client outlasts the outage. */
-        overdue_restore(entry_of(i), ev->u.overlay, now_ms);
+        overdue_restore(entry_of(i), instance_own_verdict(i), now_ms);
         entry_arm(r, entry_of(i), now_ms);
     }
     change_add_local(r, out, entry_of(i), CHANGE_STATE, old)->has_new_finding = i->finding != old_finding;
     return 0;
 }
 
-/* Makes this node run the checks of an instance that another node owns. They start from the instance's current state.
+/* Makes this node run the checks of an instance that another node owns. They start from the instance's evidence.
  * Does nothing if neither the instance nor its service has a check. Returns 0 or ERR_NOMEM. */
 static int start_stand_in(struct registry *r, struct entry *e, uint64_t now_ms)
 {
-    struct instance_spec *check_source = e->pub.spec;
+    struct instance_spec *check_source = check_source_for(e, e->pub.spec);
     struct instance_checks *checks;
-    if (check_source->n_checks == 0)
-        check_source = service_of(e)->check_source;
     if (check_source == NULL)
         return 0;
     int rc = checks_alloc(check_source, &checks);

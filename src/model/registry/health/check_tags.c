@@ -11,9 +11,14 @@
 #include "base/minmax.h"
 #include "base/must.h"
 #include "model/registry/entry.h"
+#include "model/registry/health/verdict.h"
 #include "model/registry/lease/timer.h"
 #include "model/registry/private.h"
 #include "model/registry/write/op.h"
+
+/* How long a holder keeps a tag through 429 beside another holder. By its next probe, the others have been probed too,
+ * so a rate limit that hits them all takes no tag. */
+#define INCONCLUSIVE_MS 1000
 
 void check_tags_tally(struct tag_tally *tally, const struct instance *i, size_t k, const struct check_state *c)
 {
@@ -44,20 +49,29 @@ static bool is_demotion(const struct tag_tally *tally)
     return tally->is_any_denied && !tally->is_any_unanswered;
 }
 
-/* Holders that hang together must not take the tag from each other. */
-static bool is_working(const struct instance *i)
+/* Holders that hang together, or reach a rate limit together, must not take the tag from each other. */
+static bool is_working(const struct instance *i, const char *tag)
 {
+    char text[CHECK_SPEC_TEXT_MAX];
+    for (size_t k = 0; k < instance_n_check_specs(i); k++) {
+        const struct check_spec *check = instance_check_spec(i, k);
+        bool is_for_tag = check->has_tag && label_equal(check_tag(check, text), tag);
+        if (is_for_tag && instance_check_outcome(i, k) != CHECK_OUTCOME_PASSING)
+            return false;
+    }
     for (size_t k = 0; k < instance_n_checks(i); k++)
         if (i->checks->states[k].kind == FAILURE_TIMEOUT)
             return false;
     return instance_grade(i) == GRADE_UP;
 }
 
-static bool has_other_tag_holder(const struct instance *i, const char *tag)
+static bool has_other_tag_holder(const struct instance *i, size_t k)
 {
+    char text[CHECK_SPEC_TEXT_MAX];
+    const char *tag = check_tag(&i->checks->specs[k], text);
     unsigned n_seen = 0;
     LIST_FOR_EACH (const struct instance, other, &i->service->ordered, link) {
-        if (other != i && is_working(other) && spec_has_check_tag(other->spec, tag))
+        if (other != i && spec_has_check_tag(other->spec, tag) && is_working(other, tag))
             return true;
         if (++n_seen == INSTANCE_SEARCH_MAX)
             break;
@@ -65,11 +79,10 @@ static bool has_other_tag_holder(const struct instance *i, const char *tag)
     return false;
 }
 
-bool check_tags_are_spared(const struct instance *i, size_t k, uint64_t now_ms)
+static bool outlasts_timeout(const struct instance *i, size_t k, uint64_t now_ms)
 {
-    char text[CHECK_SPEC_TEXT_MAX];
     const struct instance_checks *checks = i->checks;
-    if (!checks->specs[k].has_tag || !check_grants_tag(&checks->states[k]) || instance_grade(i) == GRADE_DOWN)
+    if (instance_grade(i) == GRADE_DOWN)
         return false;
     if (instance_grade(i) != GRADE_UP)
         return true;
@@ -77,7 +90,26 @@ bool check_tags_are_spared(const struct instance *i, size_t k, uint64_t now_ms)
     for (size_t other = 0; other < checks->n; other++) /* The timeouts may date from before a recovery. */
         if (!checks->specs[other].has_tag)
             since_ms = MAX(since_ms, checks->states[other].since_ms);
-    return now_ms - since_ms < GRADE_PATIENCE_MS && !has_other_tag_holder(i, check_tag(&checks->specs[k], text));
+    return now_ms - since_ms < GRADE_PATIENCE_MS && !has_other_tag_holder(i, k);
+}
+
+static bool outlasts_rate_limit(const struct instance *i, size_t k, uint64_t now_ms)
+{
+    const struct check_state *c = &i->checks->states[k];
+    bool has_just_begun = c->status == CHECK_PASSING || now_ms < c->since_ms + INCONCLUSIVE_MS;
+    bool knows_other_checks = instance_may_record_evidence(i);
+    return has_just_begun || !knows_other_checks || !has_other_tag_holder(i, k);
+}
+
+bool check_tags_are_spared(const struct instance *i, size_t k, const struct check_result *result, uint64_t now_ms)
+{
+    const struct check_spec *check = &i->checks->specs[k];
+    if (!check->has_tag || !check_grants_tag(&i->checks->states[k]))
+        return false;
+    if (result->is_inconclusive)
+        return outlasts_rate_limit(i, k, now_ms);
+    bool is_adaptive = check->is_adaptive || result->is_provisional;
+    return is_adaptive && result->kind == FAILURE_TIMEOUT && outlasts_timeout(i, k, now_ms);
 }
 
 void check_tags_add_borrowed(const struct entry *e, const struct instance_spec *spec, char tags[CHECK_TAGS_SIZE])

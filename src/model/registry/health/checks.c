@@ -1,15 +1,11 @@
-/* Holds the state of an instance's checks, and derives from it the state and the deadlines of the instance. */
+/* Holds the state of an instance's checks, and derives from it the deadlines of the instance. */
 #include "model/registry/health/checks.h"
 
 #include <stdlib.h>
 
 #include "base/minmax.h"
-#include "model/registry/cluster/host.h"
 #include "model/registry/entry.h"
-#include "model/registry/health/evidence.h"
-#include "model/registry/health/flap.h"
 #include "model/registry/private.h"
-#include "model/registry/quota/enforce.h"
 
 void check_begin(struct check_state *c, const struct check_spec *spec, uint64_t now_ms)
 {
@@ -83,74 +79,24 @@ bool check_is_port_probe(const struct instance_spec *source, size_t k)
     return k + 1 == source->n_checks && spec_has_port_probe(source) && !spec_is_from_consul(source);
 }
 
-enum check_status check_status_of(struct verdict v, const struct check_spec *spec)
+struct instance_spec *check_source_for(const struct entry *e, struct instance_spec *spec)
 {
-    if (v.state == STATE_PASSING)
-        return CHECK_PASSING;
-    if (v.state == STATE_WARNING)
-        return CHECK_WARNING;
-    if (v.state != STATE_CRITICAL)
-        return CHECK_NONE;
-    return spec->is_delegated && finding_rules[v.finding].is_from_silent_client ? CHECK_PASSING : CHECK_CRITICAL;
+    return spec->n_checks > 0 ? spec : service_of(e)->check_source;
 }
 
 void checks_restore(struct instance_checks *checks, struct verdict v)
 {
-    for (size_t i = 0; checks != NULL && i < checks->n; i++) {
-        if (checks->states[i].is_external || checks->specs[i].has_tag || check_is_port_probe(checks->source, i))
-            continue;
-        checks->states[i].status = check_status_of(v, &checks->specs[i]);
-        checks->states[i].is_assumed = false;
-    }
+    for (size_t k = 0; checks != NULL && k < checks->n; k++)
+        if (!checks->states[k].is_external && !check_is_port_probe(checks->source, k))
+            check_restore(&checks->states[k], stored_outcome(v.evidence, k), v.finding == FINDING_UNSTEADY);
 }
 
-/* ── verdicts ── */
-
-struct verdict entry_health(const struct entry *e, uint64_t now_ms)
+enum check_outcome instance_check_outcome(const struct instance *i, size_t k)
 {
-    if (e->pub.remote_owner != NULL) {
-        if (e->pub.remote_owner->is_down)
-            return plain_verdict(STATE_CRITICAL);
-        if (spec_has_health_check(e->pub.spec, e->pub.service->policy.check))
-            return plain_verdict(STATE_STARTING); /* The owner runs the checks and will report the actual state. */
-        return plain_verdict(STATE_PASSING);
-    }
-    if (instance_has_lost_address(&e->pub, e->pub.spec))
-        return plain_verdict(STATE_CRITICAL);
-    if (e->pub.checks == NULL)
-        return plain_verdict(STATE_PASSING);
-    const struct evidence ev = evidence_collect(&e->pub, now_ms);
-    const struct verdict v = evidence_verdict(&ev);
-    if (v.state != STATE_STARTING && entry_is_suppressed(e, now_ms))
-        return plain_verdict(STATE_SUPPRESSED);
-    return v;
-}
-
-/* Returns whether the transition undoes a failure or a warning. */
-static bool is_recovery(enum instance_state from, enum instance_state to)
-{
-    if (from == STATE_WARNING)
-        return to == STATE_PASSING;
-    bool has_failed = from == STATE_CRITICAL || from == STATE_SUPPRESSED;
-    return has_failed && instance_state_is_healthy(to);
-}
-
-struct verdict entry_desired_verdict(const struct entry *e, uint64_t now_ms)
-{
-    if (e->pub.state == STATE_LOST)
-        return plain_verdict(STATE_LOST);
-    if (e->pub.drains != 0)
-        return plain_verdict(STATE_DRAINING);
-    const struct verdict stored = instance_stored_verdict(&e->pub);
-    const struct verdict health = entry_health(e, now_ms);
-    if (is_recovery(stored.state, health.state) && quota_postpones_recovery(e, now_ms))
-        return stored;
-    return health;
-}
-
-bool entry_is_outdated(const struct entry *e, uint64_t now_ms)
-{
-    return !verdict_equal(entry_desired_verdict(e, now_ms), instance_stored_verdict(&e->pub));
+    if (k >= instance_n_checks(i))
+        return certain_outcome(i->evidence, k);
+    const struct check_state *c = &i->checks->states[k];
+    return i->remote_owner == NULL || check_has_results(c) ? check_outcome(c) : certain_outcome(i->evidence, k);
 }
 
 /* ── deadlines ── */
@@ -166,7 +112,7 @@ uint64_t checks_due_ms(const struct entry *e)
 void remove_postpone(struct entry *e, uint64_t now_ms)
 {
     struct instance *i = &e->pub;
-    if (i->state == STATE_CRITICAL && i->checks != NULL && instance_would_be_named(i, instance_grade(i)))
+    if (i->state == STATE_CRITICAL && i->checks != NULL && instance_is_named(i))
         i->checks->named_ms = now_ms;
 }
 

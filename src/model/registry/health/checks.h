@@ -1,4 +1,4 @@
-/* The state of an instance's checks, and the instance state that follows from it. */
+/* The state of an instance's checks, and the deadlines that follow from it. */
 #ifndef MODEL_REGISTRY_HEALTH_CHECKS_H
 #define MODEL_REGISTRY_HEALTH_CHECKS_H
 
@@ -21,22 +21,12 @@ void checks_free(struct instance_checks *checks); /* Accepts NULL. */
 /* Returns whether check `k` of the spec is the probe that the server has added for a silent client. It is evidence for
  * the grade, but no health check. */
 bool check_is_port_probe(const struct instance_spec *source, size_t k);
-/* Returns the status that the verdict implies for a health check: CHECK_NONE unless the state is passing, warning or
- * critical. */
-enum check_status check_status_of(struct verdict v, const struct check_spec *spec);
-/* Sets each check's status to check_status_of. It skips checks with a tag, a port probe, and those whose status the
- * registration states. Accepts NULL. */
+/* Returns the spec that holds the checks of an instance with `spec`: `spec` itself, or else the block of the service's
+ * default check, which may be NULL. */
+struct instance_spec *check_source_for(const struct entry *e, struct instance_spec *spec);
+/* Makes the checks continue from the evidence of a complete verdict. It skips a port probe, and the checks whose status
+ * the registration states. Accepts NULL. */
 void checks_restore(struct instance_checks *checks, struct verdict v);
-
-/* Returns the verdict that results from the entry's evidence, flap suppression and a lost address. If another node owns
- * the instance, it is critical while that node is down, and otherwise starting, or passing if it has no health
- * check. */
-struct verdict entry_health(const struct entry *e, uint64_t now_ms);
-/* Returns the verdict that the instance should have now: lost if it already is; else draining if it is drained;
- * else the result of entry_health, unless that is a recovery that the quota postpones. */
-struct verdict entry_desired_verdict(const struct entry *e, uint64_t now_ms);
-/* Returns whether the stored verdict differs from entry_desired_verdict. */
-bool entry_is_outdated(const struct entry *e, uint64_t now_ms);
 
 uint64_t checks_due_ms(const struct entry *e);          /* Earliest expiry of a TTL check, or UINT64_MAX. */
 void remove_postpone(struct entry *e, uint64_t now_ms); /* `remove=` counts only failures that no name serves. */

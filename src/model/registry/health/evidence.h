@@ -1,4 +1,4 @@
-/* Collects an instance's evidence for grade_instance. instance.h declares instance_evidence and evidence_verdict. */
+/* Collects an instance's evidence for grade_instance. instance.h declares instance_evidence. */
 #ifndef MODEL_REGISTRY_HEALTH_EVIDENCE_H
 #define MODEL_REGISTRY_HEALTH_EVIDENCE_H
 

@@ -13,7 +13,7 @@
 
 #include "base/minmax.h"
 #include "model/registry/entry.h"
-#include "model/registry/health/checks.h"
+#include "model/registry/health/verdict.h"
 #include "model/registry/private.h"
 
 #define DOUBLINGS_MAX 31 /* Maximum number of times that the suppression duration is doubled. */
@@ -23,9 +23,9 @@ static bool follows_checks(enum instance_state state)
     return instance_state_is_healthy(state) || state == STATE_CRITICAL;
 }
 
-static enum grade grade_without_suspicion(struct verdict v)
+static enum finding finding_without_suspicion(struct verdict v)
 {
-    return v.finding == FINDING_SUSPECTED ? GRADE_UP : finding_rules[v.finding].grade;
+    return v.finding == FINDING_SUSPECTED ? FINDING_NONE : v.finding;
 }
 
 /* Returns whether the instance's checks take it out of its service's name, or back. */
@@ -34,8 +34,8 @@ static bool is_flap(const struct instance *i, struct verdict to)
     const struct verdict from = instance_stored_verdict(i);
     if (!follows_checks(from.state) || !follows_checks(to.state))
         return false;
-    return instance_would_be_chosen(i, grade_without_suspicion(from)) !=
-           instance_would_be_chosen(i, grade_without_suspicion(to));
+    return instance_would_be_chosen(i, finding_without_suspicion(from)) !=
+           instance_would_be_chosen(i, finding_without_suspicion(to));
 }
 
 /* Adds one transition to the leaky bucket and returns whether the bucket overflows. Levels are expressed as the time
@@ -74,5 +74,5 @@ struct verdict flap_next_verdict(struct registry *r, struct entry *e, uint64_t n
         return next;
     suppress(e->pub.checks, o, now_ms);
     r->counts.suppressions++;
-    return plain_verdict(STATE_SUPPRESSED);
+    return verdict_in_state(next, STATE_SUPPRESSED);
 }

@@ -23,7 +23,7 @@ struct check_result instance_probe_result(const struct instance *i, const struct
                                   .kind = found->kind,
                                   .timeout = found->timeout,
                                   .duration_ms = ev->u.probe.duration_ms};
-    result.is_inconclusive = check->has_tag && found->is_rate_limited && found->status == CHECK_WARNING;
+    result.is_inconclusive = check->has_tag && found->is_rate_limited;
     result.is_own_fault = ev->u.probe.is_cut_off && result.kind == FAILURE_TIMEOUT;
     return result;
 }
@@ -60,8 +60,7 @@ struct entry *probe_find_entry(const struct registry *r, const struct event *ev)
 void probe_apply(struct entry *e, const struct event *ev, struct check_output output, uint64_t now_ms)
 {
     struct check_result result = instance_probe_result(&e->pub, ev);
-    if (result.kind == FAILURE_TIMEOUT && e->pub.checks->specs[ev->u.probe.check].is_adaptive)
-        result.spares_tag = check_tags_are_spared(&e->pub, ev->u.probe.check, now_ms);
+    result.spares_tag = check_tags_are_spared(&e->pub, ev->u.probe.check, &result, now_ms);
     apply_result(e, ev->u.probe.check, &result, output, now_ms);
     struct check_state *c = &e->pub.checks->states[ev->u.probe.check];
     if (result.status == CHECK_CRITICAL || ev->u.probe.is_unconfirmed) /* The flag lasts through a recovery. */
@@ -177,8 +176,9 @@ static struct check_result reported_result(const struct instance *i, size_t k, c
     if (report->is_provisional) {
         result.is_provisional = true;
         result.duration_ms = report->failing_s * 1000U;
-        result.spares_tag = result.kind == FAILURE_TIMEOUT && check_tags_are_spared(i, k, now_ms);
+        result.is_inconclusive = report->status == CHECK_WARNING;
     }
+    result.spares_tag = check_tags_are_spared(i, k, &result, now_ms);
     return result;
 }
 

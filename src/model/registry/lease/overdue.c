@@ -52,14 +52,10 @@ static void set_overdue(struct instance_checks *c)
     c->renew_by_ms = 0;
 }
 
-bool verdict_implies_overdue(const struct instance *i, struct verdict v)
+bool overdue_continues(const struct instance *i, struct verdict v)
 {
-    bool is_kept = i->is_silent && spec_has_keeper(i->spec);
-    if (!is_kept && renew_timeout_ms(i->spec) == 0)
-        return false;
-    if (finding_rules[v.finding].is_from_silent_client || v.finding == FINDING_LAST_REPORT)
-        return true;
-    return v.state == STATE_CRITICAL && (is_kept || !spec_has_health_check(i->spec, i->service->policy.check));
+    bool is_stored_as_silent = i->is_silent && spec_has_keeper(i->spec);
+    return v.evidence.is_overdue || (is_stored_as_silent && v.state == STATE_CRITICAL);
 }
 
 void overdue_restore(struct entry *e, struct verdict v, uint64_t now_ms)
@@ -68,7 +64,7 @@ void overdue_restore(struct entry *e, struct verdict v, uint64_t now_ms)
         return;
     if (v.finding == FINDING_SUSPECTED)
         e->pub.checks->is_suspected = true;
-    if (!verdict_implies_overdue(&e->pub, v))
+    if (!overdue_continues(&e->pub, v))
         return;
     set_overdue(e->pub.checks);
     if (finding_rests_on_port(v.finding))

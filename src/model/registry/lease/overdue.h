@@ -14,9 +14,10 @@ uint32_t renew_timeout_ms(const struct instance_spec *d);
 /* Restarts the RENEW_TIMEOUT countdown and clears is_overdue, and is_suspected unless the instance is stored as silent.
  * Returns true if the entry's timer needs rearming. */
 bool overdue_restart(struct entry *e, uint64_t now_ms);
-/* Returns whether the client must have been silent for the instance to get this verdict. */
-bool verdict_implies_overdue(const struct instance *i, struct verdict v);
-/* Marks the renewal as overdue, or the host as suspected, if the last known verdict implies that. Call it after
+/* Returns whether a node that starts from this complete verdict counts the client as silent. A failed instance whose
+ * client has already missed renewals gets no new RENEW_TIMEOUT, in which a stranger could take its address. */
+bool overdue_continues(const struct instance *i, struct verdict v);
+/* Marks the renewal as overdue, or the host as suspected, if a complete verdict says so. Call it after
  * overdue_restart for a lease that started without a renewal, as after a restart. */
 void overdue_restore(struct entry *e, struct verdict v, uint64_t now_ms);
 /* Adjusts a running RENEW_TIMEOUT after this node has taken the instance over from `previous`. If that node's host is

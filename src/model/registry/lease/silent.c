@@ -202,7 +202,7 @@ static bool is_supported(const struct instance *i, bool is_blind, uint64_t now_m
         return true;       /* Its names may need it in a moment, when the others count as silent too. */
     if (grade == GRADE_UP) /* Without a check, it only waits for its new grade to be stored. */
         return spec_is_checked_by_server(i->spec, i->service->policy.check);
-    return grade == GRADE_DOUBTFUL && instance_would_be_named(i, grade);
+    return grade == GRADE_DOUBTFUL && instance_is_named(i);
 }
 
 /* Returns whether only the overlay knows that the client is silent, because etcd is full. That does not keep leases

@@ -9,6 +9,7 @@
 #include "model/registry/health/check_tags.h"
 #include "model/registry/health/checks.h"
 #include "model/registry/health/evidence.h"
+#include "model/registry/health/verdict.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/lease/silent.h"
 #include "model/registry/private.h"

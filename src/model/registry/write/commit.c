@@ -46,9 +46,11 @@ int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
     if (op->cause == OP_ADOPT || op->cause == OP_MARK_SILENT)
         op->verdict = instance_own_verdict(&e->pub);
     else if (op->drains != 0)
-        op->verdict = plain_verdict(STATE_DRAINING);
+        op->verdict = verdict_in_state(entry_verdict_with(e, op->spec, now_ms), STATE_DRAINING);
     else
         op->verdict = entry_verdict_with(e, op->spec, now_ms);
+    if (op->cause == OP_MARK_SILENT && spec_has_port_probe(op->spec))
+        stored_outcome_add(&op->verdict.evidence, op->spec->n_checks - 1U, CHECK_OUTCOME_NONE);
     return 0;
 }
 
@@ -247,8 +249,8 @@ void reply_drained(struct registry *r, const struct op *op, uint64_t now_ms, str
         reply->u.reply.safe_s = service_safe_s(service_of(e), now_ms);
 }
 
-/* Gives the instance the state, the drains and the check tags of `op`, and reports the change if there is
- * one. */
+/* Gives the instance the verdict, the drains and the check tags of `op`, and reports the change if there is one.
+ * Watchers do not see a change of the evidence alone. */
 static void change_state(struct registry *r, const struct op *op, uint64_t revision, uint64_t now_ms,
                          struct effects *out)
 {
@@ -258,16 +260,19 @@ static void change_state(struct registry *r, const struct op *op, uint64_t revis
     bool has_new_state = op->verdict.state != old || e->pub.overlaid != STATE_NONE || op->drains != e->pub.drains;
     bool has_new_finding = op->verdict.finding != e->pub.finding;
     bool has_new_tags = op->spec != NULL;
-    if (!has_new_state && !has_new_finding && !has_new_tags)
+    bool is_visible = has_new_state || has_new_finding || has_new_tags;
+    if (!is_visible && !stored_evidence_is_new(op->verdict.evidence, e->pub.stored_evidence))
         return;
     if (has_new_tags)
         check_tags_install(r, e, op->spec, now_ms);
     e->pub.drains = op->drains;
     entry_set_verdict(r, e, op->verdict);
-    revision_advance(r, revision);
+    if (is_visible)
+        revision_advance(r, revision);
     struct registry_change *change = change_add(r, out, e, change_kind_between(old_spec, e->pub.spec), old);
     change->old_spec = old_spec;
     change->has_new_finding = has_new_finding;
+    change->is_quiet = !is_visible;
     if (has_new_state)
         r->counts.state_changes++;
 }

@@ -6,26 +6,16 @@
 #include <string.h>
 
 #include "model/registry/change.h"
-#include "model/registry/cluster/host.h"
 #include "model/registry/entry.h"
 #include "model/registry/health/checks.h"
 #include "model/registry/health/evidence.h"
-#include "model/registry/health/flap.h"
+#include "model/registry/health/verdict.h"
 #include "model/registry/lease/overdue.h"
 #include "model/registry/override/apply.h"
 #include "model/registry/private.h"
 #include "model/registry/resolved.h"
 
 /* ── preserving check state across re-registration ── */
-
-/* Returns the spec that holds the checks of an instance with `spec`: `spec` itself, or else the block of the service's
- * default check, which may be NULL. */
-static struct instance_spec *check_source_for(const struct entry *e, struct instance_spec *spec)
-{
-    if (spec->n_checks > 0)
-        return spec;
-    return service_of(e)->check_source;
-}
 
 /* Returns whether check `k` of the spec has the same text as one of the checks before it. */
 static bool repeats_earlier_check(const struct instance_spec *check_source, size_t k)
@@ -61,6 +51,22 @@ static int previous_check(const struct instance_spec *old_source, const struct i
     return -1;
 }
 
+/* If check `k` of `check_source` continues one that another node has run, gives `c` the outcome of that. */
+static void inherit_remote_check(const struct entry *e, const struct instance_spec *check_source, size_t k,
+                                 struct check_state *c)
+{
+    const struct instance_spec *old_source = e->pub.spec != NULL ? check_source_for(e, e->pub.spec) : NULL;
+    if (old_source == NULL || check_is_port_probe(check_source, k))
+        return;
+    const struct verdict old = instance_own_verdict(&e->pub);
+    bool is_unsteady = old.finding == FINDING_UNSTEADY;
+    int previous = previous_check(old_source, check_source, k);
+    if (spec_same_checks(old_source, check_source))
+        check_restore(c, stored_outcome(old.evidence, k), is_unsteady);
+    else if (previous >= 0)
+        check_restore(c, certain_outcome(old.evidence, (size_t)previous), is_unsteady);
+}
+
 /* Computes the state with which check `k` of the spec `check_source` starts: the result that the registration states
  * for an external check, the state of the check that it continues, or else a new state. Returns the continued check,
  * which still owns out->output, or NULL. */
@@ -76,8 +82,10 @@ static struct check_state *inherit_check(const struct entry *e, const struct ins
     check_begin(out, spec, now_ms);
     if (k + 1 == check_source->n_checks && spec_has_port_probe(check_source) && spec_is_from_consul(check_source))
         out->status = CHECK_PASSING; /* The instance is healthy until that probe says otherwise. */
-    if (instance_n_checks(&e->pub) == 0)
+    if (instance_n_checks(&e->pub) == 0) {
+        inherit_remote_check(e, check_source, k, out);
         return NULL;
+    }
     int i = previous_check(e->pub.checks->source, check_source, k);
     if (i < 0 || e->pub.checks->states[i].is_external)
         return NULL;
@@ -88,60 +96,16 @@ static struct check_state *inherit_check(const struct entry *e, const struct ins
     return &e->pub.checks->states[i];
 }
 
-/* Returns whether check `k` of `spec` continues none of the checks of `old_spec`. */
-static bool is_new_check(const struct entry *e, struct instance_spec *old_spec, struct instance_spec *spec, size_t k)
-{
-    if (spec_same_checks(old_spec, spec))
-        return false;
-    return previous_check(check_source_for(e, old_spec), check_source_for(e, spec), k) < 0;
-}
-
-/* Returns the status with which check `k` of `spec` starts if another node has run the checks of `old_spec`. Only the
- * instance's state is known here, and not the results of the single checks. */
-static enum check_status inherited_remote_status(const struct entry *e, struct instance_spec *old_spec,
-                                                 struct verdict old, struct instance_spec *spec, size_t k)
-{
-    const struct check_spec *check = &check_source_for(e, spec)->more->checks[k];
-    if (spec_same_checks(old_spec, spec))
-        return check_status_of(old, check);
-    if (is_new_check(e, old_spec, spec, k))
-        return (enum check_status)check->initial;
-    if (old.state == STATE_PASSING)
-        return CHECK_PASSING;
-    return CHECK_NONE; /* The check that failed may be another one. */
-}
-
-void entry_inherit_remote_checks(struct entry *e, struct instance_spec *old_spec, struct verdict old)
-{
-    struct instance_checks *checks = e->pub.checks;
-    for (size_t k = 0; k < instance_n_checks(&e->pub); k++) {
-        if (checks->states[k].is_external || checks->specs[k].has_tag || check_is_port_probe(checks->source, k))
-            continue;
-        checks->states[k].status = inherited_remote_status(e, old_spec, old, e->pub.spec, k);
-        if (!is_new_check(e, old_spec, e->pub.spec, k))
-            checks->states[k].is_assumed = false;
-    }
-}
-
 struct verdict entry_verdict_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms)
 {
-    if (instance_has_lost_address(&e->pub, spec))
-        return plain_verdict(STATE_CRITICAL);
     const struct instance_spec *check_source = check_source_for(e, spec);
-    if (check_source == NULL)
-        return plain_verdict(STATE_PASSING);
     struct evidence ev = evidence_begin(&e->pub, now_ms);
-    for (size_t i = 0; i < check_source->n_checks; i++) {
+    for (size_t k = 0; check_source != NULL && k < check_source->n_checks; k++) {
         struct check_state c;
-        (void)inherit_check(e, check_source, i, now_ms, &c);
-        if (e->pub.remote_owner != NULL && !c.is_external)
-            c.status = inherited_remote_status(e, e->pub.spec, instance_own_verdict(&e->pub), spec, i);
-        evidence_add_check(&ev, check_source, i, &c, now_ms);
+        (void)inherit_check(e, check_source, k, now_ms, &c);
+        evidence_add_check(&ev, check_source, k, &c, now_ms);
     }
-    const struct verdict v = evidence_verdict(&ev);
-    if (v.state != STATE_STARTING && entry_is_suppressed(e, now_ms))
-        return plain_verdict(STATE_SUPPRESSED);
-    return v;
+    return verdict_build(&e->pub, spec, &ev, now_ms);
 }
 
 char *entry_check_tags_with(const struct entry *e, struct instance_spec *spec, uint64_t now_ms,

@@ -17,9 +17,6 @@ void entry_append(struct registry *r, struct entry *e, uint64_t now_ms);
  * addresses and override flags. The next step releases the old spec. */
 void entry_install(struct registry *r, struct entry *e, struct instance_spec *spec, struct instance_checks *checks,
                    uint64_t now_ms);
-/* Sets the status of the installed health checks after a takeover from another node, at which the instance had
- * `old_spec` and the verdict `old`. A new check gets its `initial=` status. */
-void entry_inherit_remote_checks(struct entry *e, struct instance_spec *old_spec, struct verdict old);
 /* Sets the node that owns the lease (NULL for this node), and updates the per-node instance counts. */
 void entry_set_remote_owner(struct entry *e, struct node_info *remote_owner);
 /* Like entry_set_remote_owner for another node, and also drops the local lease and checks. */

@@ -180,6 +180,7 @@ void op_persist(struct registry *r, struct op *op, enum store_op_kind kind, stru
         to->spec = d;
     to->state = (uint8_t)op->verdict.state;
     to->finding = (uint8_t)op->verdict.finding;
+    to->evidence = op->verdict.evidence;
     to->drains = op->drains;
     to->hold_ms = op->hold_ms;
     to->is_forced = op->cause == OP_REPORT || op_is_internal(op);

@@ -18,6 +18,7 @@
 #include "model/registry/health/checks.h"
 #include "model/registry/health/flap.h"
 #include "model/registry/health/results.h"
+#include "model/registry/health/verdict.h"
 #include "model/registry/lease/holder.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"

@@ -11,9 +11,9 @@
 #include "base/text/cstr.h"
 #include "model/registry/emit.h"
 #include "model/registry/entry.h"
-#include "model/registry/health/checks.h"
 #include "model/registry/health/flap.h"
 #include "model/registry/health/results.h"
+#include "model/registry/health/verdict.h"
 #include "model/registry/lease/holder.h"
 #include "model/registry/lease/lease.h"
 #include "model/registry/lease/silent.h"
@@ -31,7 +31,7 @@ static void write_drains(struct registry *r, struct op *op, uint64_t now_ms, str
     if (e->pub.state == STATE_LOST)
         op->verdict = plain_verdict(STATE_LOST);
     else if (op->drains != 0)
-        op->verdict = plain_verdict(STATE_DRAINING);
+        op->verdict = verdict_in_state(entry_health(e, now_ms), STATE_DRAINING);
     else
         op->verdict = entry_health(e, now_ms);
     op_write_state(r, op, now_ms, out);
@@ -244,7 +244,7 @@ static int drain_start(struct registry *r, struct op *op, uint64_t now_ms, struc
 }
 
 /* Starts a REPORT: rejects it, or updates the TTL checks at once. The store is involved only if that changes the
- * instance's state or tags. Takes ownership of `op` and returns 0, unless it returns ERR_NOMEM. */
+ * instance's verdict or tags. Takes ownership of `op` and returns 0, unless it returns ERR_NOMEM. */
 static int report_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
 {
     struct entry *e = op->entry;
@@ -259,7 +259,7 @@ static int report_start(struct registry *r, struct op *op, uint64_t now_ms, stru
     op->verdict = flap_next_verdict(r, e, now_ms);
     op->drains = e->pub.drains;
     bool has_new_tags = op->spec != NULL;
-    if (has_new_tags || !verdict_equal(op->verdict, instance_stored_verdict(&e->pub))) {
+    if (has_new_tags || verdict_needs_write(e, op->verdict, now_ms)) {
         op_write_state(r, op, now_ms, out);
         return 0;
     }

@@ -271,7 +271,7 @@ def test_initial_status(server):
     assert result(s, "file")[0] == result(s, "http")[0] == "critical"
     s.call("REPORT", "web", "ttl", "critical")
     s.restart()
-    assert state(s, "web", "ttl") == "starting"
+    assert state(s, "web", "ttl") == "critical"
 
 
 def test_long_quoted_check_is_preserved(server, cluster, t):

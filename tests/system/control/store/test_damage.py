@@ -29,7 +29,7 @@ def register(s, number, *words):
 
 def stored_states(s):
     with contextlib.closing(sqlite3.connect(f"file:{database(s)}?mode=ro", uri=True)) as db:
-        return dict(db.execute("SELECT id, state FROM instance"))
+        return {id: state.split()[0] for id, state in db.execute("SELECT id, state FROM instance")}
 
 
 def addresses(s):

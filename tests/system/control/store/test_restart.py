@@ -99,7 +99,7 @@ def test_long_downtime_keeps_health_and_tags_until_the_first_result(store_server
         wait_until(lambda: [(r["state"], r["tags"]) for r in rows(s)] == [("critical", [])])
 
 
-def test_critical_instance_is_reset_to_starting(store_server):
+def test_critical_instance_stays_critical(store_server):
     s = store_server
     s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "bad", "CHECK", "ttl 1h")
     s.call("REGISTER", "web", "10.0.0.2", 80, "ID", "warned", "CHECK", "ttl 1h")
@@ -107,9 +107,9 @@ def test_critical_instance_is_reset_to_starting(store_server):
     s.call("REPORT", "web", "warned", "WARNING")
     assert s.query_records(NAME, "A") == ["10.0.0.2"]
     restart(s)
-    assert {r["id"]: r["state"] for r in rows(s)} == {"bad": "starting", "warned": "warning"}
+    assert {r["id"]: r["state"] for r in rows(s)} == {"bad": "critical", "warned": "warning"}
     assert s.query_records(NAME, "A") == ["10.0.0.2"]
-    assert check(s, "web", "bad")[0] == "none"
+    assert check(s, "web", "bad")[0] == "critical"
 
 
 def test_latest_health_state_is_restored(store_server):

@@ -15,7 +15,7 @@ from waiting import wait_until
 # What the agent reports for an instance of each grade.
 REPORTS = {
     "up": ["PASSING"],
-    "doubtful": ["CRITICAL", "HTTP 500", "FAILURE", "error", "FAILING", 3],
+    "doubtful": ["CRITICAL", "timed out", "FAILURE", "timeout", "FAILING", 3],
     "last_resort": ["CRITICAL", "connection refused", "FAILURE", "refused", "FAILING", 3],
     "down": ["CRITICAL", "HTTP 500", "FAILURE", "error", "FAILING", 60],
 }
@@ -38,14 +38,20 @@ def ports_in(s, *labels):
     return {int(record.split()[2]) for record in s.query_records(s.name(*labels), "SRV", tcp=True)}
 
 
-def chosen(members, grades):
+def chosen(members, grades, findings):
     """The rule of docs/architecture.md."""
     up, doubtful, last_resorts = ([m for m in members if grades[m.port] == grade]
                                   for grade in ("up", "doubtful", "last_resort"))
-    if len(up) < len(doubtful):
+    n = collections.Counter(findings[m.port] for m in members)
+    if n["failing"] > len(up) or (n["error"] and 2 * n["unsteady"] >= len(up)):
         best = min((m.priority for m in up), default=0)
         up += [m for m in doubtful if m.priority >= best]
     return {m.port for m in up or last_resorts}
+
+
+def without_standbys(members, ports):
+    priorities = {m.port: m.priority for m in members if m.port in ports}
+    return {port for port in ports if priorities[port] == min(priorities.values())}
 
 
 def consul_passing(s, query=""):
@@ -66,18 +72,23 @@ def test_each_name_chooses_among_its_own_instances(server, seed):
         port = rng.choice(members).port
         grades[port] = rng.choice(("doubtful", *REPORTS))
         give_grade(s, port, grades[port])
+        if grades[port] == "doubtful" and rng.random() < 0.5:
+            s.call("REPORT", "web", port, "CRITICAL", "HTTP 503", "FAILURE", "error", "FAILING", 3)
 
-        expected = chosen(members, grades)
         rows = listed(s, "web")
+        findings = {row["port"]: row.get("finding") for row in rows}
+        expected = chosen(members, grades, findings)
         assert {row["port"]: row["grade"] for row in rows} == grades
         assert {row["port"] for row in rows if row["state"] == "passing"} == {p for p in grades if grades[p] == "up"}
         assert {row["port"] for row in rows if row["served"]} == expected, (members, grades)
         assert listed(s)[0]["served"] == s.call("INFO", "registry")["served"] == len(expected)
-        assert ports_in(s, "all", "web") == consul_passing(s) == expected, (members, grades)
+        assert ports_in(s, "all", "web") == expected, (members, grades)
+        assert consul_passing(s) == without_standbys(members, expected)
         assert not expected or s.call("PICK", "web")[1] in expected
         for tag in "v1", "v2":
-            expected = chosen([m for m in members if tag in m.tags], grades)
-            assert ports_in(s, "all", tag, "web") == consul_passing(s, f"&tag={tag}") == expected, (members, grades)
+            expected = chosen([m for m in members if tag in m.tags], grades, findings)
+            assert ports_in(s, "all", tag, "web") == expected, (members, grades)
+            assert consul_passing(s, f"&tag={tag}") == without_standbys(members, expected)
 
 
 def test_another_cluster_is_preferred_to_a_last_resort(server):

@@ -974,7 +974,7 @@ static void timeout_is_short_only_while_the_target_is_known_to_be_quick(void **s
     put("a", "http://");
     expect_timeouts(run_probe(passing, 1), CHECK_DEFAULT_TIMEOUT_MS, CHECK_SHORT_TIMEOUT_MS);
     expect_timeouts(run_probe(passing, 1500), CHECK_SHORT_TIMEOUT_MS, 0);
-    expect_timeouts(run_probe(passing, 1), CHECK_DEFAULT_TIMEOUT_MS, CHECK_SHORT_TIMEOUT_MS);
+    expect_timeouts(run_probe(passing, 1), 3 * 1500, CHECK_SHORT_TIMEOUT_MS);
     expect_timeouts(run_probe(passing, 1), CHECK_SHORT_TIMEOUT_MS, 0);
 }
 

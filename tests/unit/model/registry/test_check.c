@@ -177,15 +177,18 @@ static void test_inconclusive_result_keeps_only_an_uncontested_tag(void **state)
 {
     const struct check_spec spec = {.type = CHECK_TTL, .has_tag = true};
     const struct check_result passing = {.status = CHECK_PASSING, .is_immediate = true};
-    const struct check_result unsure = {.status = CHECK_WARNING, .is_immediate = true, .is_inconclusive = true};
+    const struct check_result unsure = {
+        .status = CHECK_WARNING, .is_immediate = true, .is_inconclusive = true, .spares_tag = true};
     struct check_state c = {.status = CHECK_NONE};
     assert_true(check_step(&c, &spec, &unsure, 0));
+    assert_false(check_grants_tag(&c));
     c.is_contested = true;
     assert_true(check_step(&c, &spec, &passing, 0)); /* A success ends the contest. */
-    assert_false(check_step(&c, &spec, &unsure, 0));
-    assert_true(c.is_inconclusive);
-    c.is_contested = true;
     assert_true(check_step(&c, &spec, &unsure, 0));
+    assert_true(check_grants_tag(&c));
+    c.is_contested = true;
+    assert_false(check_step(&c, &spec, &unsure, 0));
+    assert_false(check_grants_tag(&c));
 }
 
 /* A target that alternates between the two kinds of timeout must not postpone its removal for ever. */

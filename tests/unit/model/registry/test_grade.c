@@ -29,10 +29,10 @@ static unsigned take(unsigned *number, unsigned base)
 static struct observation take_observation(unsigned *number)
 {
     static const uint32_t durations_ms[] = {LONG_MS - 1, LONG_MS, FAILING_FINAL};
-    unsigned k = take(number, 2 + 3 * ARRAY_LEN(durations_ms));
+    unsigned k = take(number, 2 + 4 * ARRAY_LEN(durations_ms));
     if (k < 2)
         return (struct observation){.sign = k == 0 ? SIGN_ABSENT : SIGN_SUCCESS};
-    return (struct observation){SIGN_ERROR + (k - 2) % 3, durations_ms[(k - 2) / 3]};
+    return (struct observation){SIGN_TIMEOUT + (k - 2) % 4, durations_ms[(k - 2) / 4]};
 }
 
 /* Calls `test` with all the evidence that a server can have. */
@@ -56,7 +56,8 @@ static void for_all_evidence(void (*test)(struct evidence ev))
         if (digits != 0)
             return;
         bool has_two_probes = ev.probed.sign != SIGN_ABSENT && ev.port.sign != SIGN_ABSENT;
-        bool is_odd_port = ev.port.sign == SIGN_ERROR || ev.port.failing_ms == FAILING_FINAL;
+        bool is_odd_port =
+            ev.port.sign == SIGN_TIMEOUT || ev.port.sign == SIGN_ERROR || ev.port.failing_ms == FAILING_FINAL;
         if (!has_two_probes && !is_odd_port && ev.reported.sign != SIGN_NO_REPLY)
             test(ev);
     }
@@ -179,27 +180,41 @@ static void findings_are_read_back_by_name(void **state)
     assert_int_equal(finding_parse("from a later release"), FINDING_NONE);
 }
 
+static void findings_keep_the_numbers_that_peers_know(void **state)
+{
+    static const char *const names[N_FINDINGS] = {"none",     "unheard",     "suspected", "silent",  "failing",
+                                                  "unprobed", "last_report", "no_reply",  "refused", "vacant",
+                                                  "failed",   "gone",        "unsteady",  "error"};
+    for (size_t number = 0; number < N_FINDINGS; number++)
+        assert_string_equal(finding_rules[finding_of_number(number)].name, names[number]);
+    assert_int_equal(finding_of_number(N_FINDINGS), FINDING_NONE);
+}
+
 /* ── the choice ── */
 
 #define N_INSTANCES  5
 #define N_PRIORITIES 3
 
 struct candidate {
+    enum finding finding;
     enum grade grade;
     uint16_t priority;
 };
 
 static bool is_expected(const struct candidate *all, struct candidate c)
 {
-    unsigned n[GRADE_DOWN + 1] = {0};
+    unsigned n[GRADE_DOWN + 1] = {0}, with[N_FINDINGS] = {0};
     bool displaces_all = true;
     for (const struct candidate *other = all; other < all + N_INSTANCES; other++) {
         n[other->grade]++;
+        with[other->finding]++;
         if (other->grade == GRADE_UP && other->priority <= c.priority)
             displaces_all = false;
     }
+    bool do_most_hang = with[FINDING_FAILING] > n[GRADE_UP];
+    bool do_survivors_fail = with[FINDING_ERROR] > 0 && with[FINDING_UNSTEADY] >= with[FINDING_NONE];
     if (c.grade == GRADE_DOUBTFUL)
-        return n[GRADE_UP] == 0 || (n[GRADE_UP] < n[GRADE_DOUBTFUL] && !displaces_all);
+        return n[GRADE_UP] == 0 || ((do_most_hang || do_survivors_fail) && !displaces_all);
     if (c.grade == GRADE_LAST_RESORT)
         return n[GRADE_UP] + n[GRADE_DOUBTFUL] == 0;
     return c.grade == GRADE_UP;
@@ -207,14 +222,17 @@ static bool is_expected(const struct candidate *all, struct candidate c)
 
 static void every_name_of_five_instances_follows_the_three_steps(void **state)
 {
+    static const enum finding findings[] = {FINDING_NONE,  FINDING_UNSTEADY, FINDING_FAILING,
+                                            FINDING_ERROR, FINDING_REFUSED,  FINDING_FAILED};
     for (unsigned n = 0;; n++) {
         unsigned digits = n;
         struct candidate all[N_INSTANCES];
         struct name_tally tally = {.up_priority = UINT16_MAX};
         for (struct candidate *c = all; c < all + N_INSTANCES; c++) {
-            c->grade = take(&digits, GRADE_DOWN + 1);
+            c->finding = findings[take(&digits, ARRAY_LEN(findings))];
+            c->grade = finding_rules[c->finding].grade;
             c->priority = (uint16_t)take(&digits, N_PRIORITIES);
-            name_count(&tally, c->grade, 1);
+            name_count(&tally, c->finding, 1);
             if (c->grade == GRADE_UP)
                 tally.up_priority = MIN(tally.up_priority, c->priority);
         }
@@ -237,6 +255,7 @@ int main(void)
         cmocka_unit_test(finding_settles),
         cmocka_unit_test(pending_result_raises_nothing),
         cmocka_unit_test(findings_are_read_back_by_name),
+        cmocka_unit_test(findings_keep_the_numbers_that_peers_know),
         cmocka_unit_test(every_name_of_five_instances_follows_the_three_steps),
     };
     return cmocka_run_group_tests_name("grade", tests, NULL, NULL);

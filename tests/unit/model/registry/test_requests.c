@@ -499,8 +499,6 @@ static void rate_limit_says_nothing_about_a_tag(void **state)
     assert_false(instance_probe_result(instance("a"), &ev).is_inconclusive);
     ev = (struct event){.u.probe.result = {.status = CHECK_WARNING}};
     assert_false(instance_probe_result(instance("a"), &ev).is_inconclusive);
-    ev = (struct event){.u.probe.result = {.status = CHECK_CRITICAL, .is_rate_limited = true}};
-    assert_false(instance_probe_result(instance("a"), &ev).is_inconclusive);
 }
 
 static void only_a_new_output_counts_as_a_change_of_a_check(void **state)

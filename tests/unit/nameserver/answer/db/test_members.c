@@ -187,7 +187,7 @@ static void failed_split_changes_nothing(void **state)
 {
     add_plain(257);
     remove_members(256, 1);
-    member_slot slot = member_slot_new(members[256], MEMBER_DOWN, 0) | MEMBER_FAILED | MEMBER_STARTING;
+    member_slot slot = member_slot_new(members[256], MEMBER_DOWN, 0) | MARK_FAILED;
     for (unsigned n = 0;; n++) {
         heap_fail_at(n);
         int rc = member_list_set(&list, member_key(members[256]), slot, &replaced);
@@ -197,7 +197,7 @@ static void failed_split_changes_nothing(void **state)
         assert_true(list->n == 256 && list->n_chunks == 1);
     }
     assert_true(list->n == 257 && list->n_chunks == 2);
-    assert_true(list->tally.n[GRADE_UP] == 256 && list->n_failed == 1 && list->n_starting == 1 &&
+    assert_true(list->tally.n[GRADE_UP] == 256 && list->n_failed == 1 && list->n_starting == 0 &&
                 list->n_regional == 0);
 }
 

@@ -1,0 +1,83 @@
+#include "model/registry/stored_evidence.h"
+
+#include <string.h>
+
+#include "base/array.h"
+#include "base/minmax.h"
+
+#define OUTCOME_MASK   ((UINT64_C(1) << OUTCOME_BITS) - 1)
+#define OVERDUE_SUFFIX ",overdue"
+
+static const char *const outcome_names[] = {"passing", "warning",  "critical", "timeout",
+                                            "error",   "no_reply", "refused",  "none"};
+
+static size_t shift_of(size_t k)
+{
+    return OUTCOME_BITS * MIN(k, (size_t)OUTCOMES_MAX - 1);
+}
+
+enum check_outcome stored_outcome(struct stored_evidence s, size_t k)
+{
+    return (enum check_outcome)((uint64_t)s.outcomes >> shift_of(k) & OUTCOME_MASK);
+}
+
+enum check_outcome certain_outcome(struct stored_evidence s, size_t k)
+{
+    enum check_outcome outcome = stored_outcome(s, k);
+    return s.is_recorded || outcome == CHECK_OUTCOME_PASSING ? outcome : CHECK_OUTCOME_NONE;
+}
+
+void stored_outcome_add(struct stored_evidence *s, size_t k, enum check_outcome outcome)
+{
+    if (outcome <= stored_outcome(*s, k))
+        return;
+    s->outcomes &= ~(OUTCOME_MASK << shift_of(k));
+    s->outcomes |= (uint64_t)outcome << shift_of(k);
+}
+
+bool stored_evidence_is_new(struct stored_evidence s, struct stored_evidence old)
+{
+    return s.is_recorded && (!old.is_recorded || s.outcomes != old.outcomes || s.is_overdue != old.is_overdue);
+}
+
+const char *stored_evidence_format(struct stored_evidence s, char out[STORED_EVIDENCE_TEXT_SIZE])
+{
+    if (!s.is_recorded)
+        return NULL;
+    char *end = stpcpy(out, outcome_names[stored_outcome(s, 0)]);
+    for (uint64_t rest = (uint64_t)s.outcomes >> OUTCOME_BITS; rest != 0; rest >>= OUTCOME_BITS) {
+        *end++ = ',';
+        end = stpcpy(end, outcome_names[rest & OUTCOME_MASK]);
+    }
+    if (s.is_overdue)
+        strcpy(end, OVERDUE_SUFFIX);
+    return out;
+}
+
+/* Adds the outcome that `text` begins with. Returns the text after it, or NULL if there is no such outcome. */
+static const char *parse_outcome(const char *text, size_t k, struct stored_evidence *s)
+{
+    size_t len = strcspn(text, ",");
+    for (size_t outcome = 0; outcome < ARRAY_LEN(outcome_names); outcome++) {
+        if (strlen(outcome_names[outcome]) == len && memcmp(text, outcome_names[outcome], len) == 0) {
+            stored_outcome_add(s, k, (enum check_outcome)outcome);
+            return text + len;
+        }
+    }
+    return NULL;
+}
+
+struct stored_evidence stored_evidence_parse(const char *text)
+{
+    struct stored_evidence s = {.is_recorded = true};
+    for (size_t k = 0; text != NULL && k < OUTCOMES_MAX; k++) {
+        const char *rest = parse_outcome(text, k, &s);
+        if (rest == NULL)
+            break;
+        s.is_overdue = strcmp(rest, OVERDUE_SUFFIX) == 0;
+        if (s.is_overdue || rest[0] == '\0')
+            return s;
+        text = rest + 1;
+    }
+    return (struct stored_evidence){.is_recorded = false};
+}
