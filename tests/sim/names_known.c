@@ -27,7 +27,6 @@ static const struct known_error known_errors[] = {
 
     /* One instance hangs or returns errors, and a firewall or a cut makes working ones doubtful too. The doubtful ones
      * then outnumber those that are up, so the name has them all. */
-    {617, "v1.web", DEAD_BESIDE_WORKING, 56, 61},
     {724, "web", DEAD_BESIDE_WORKING, 51, 55},
     {724, "v1.web", DEAD_BESIDE_WORKING, 51, 55},
     {817, "web", DEAD_BESIDE_WORKING, 52, 58},

@@ -256,7 +256,7 @@ static bool repeats_confirmed_error(const struct check_state *state, const struc
 {
     bool is_confirmed = state->status == CHECK_CRITICAL && !state->is_unconfirmed;
     bool has_passed_recently = state->has_succeeded && state->failing_s * 1000 < GRADE_PATIENCE_MS;
-    return result->kind == FAILURE_ERROR && state->failure == CHECK_OUTCOME_ERROR && is_confirmed &&
+    return result->kind == FAILURE_ERROR && state->last_failure == CHECK_OUTCOME_ERROR && is_confirmed &&
            has_passed_recently;
 }
 

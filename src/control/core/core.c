@@ -70,7 +70,7 @@ int core_new(const struct core_deps *deps, const struct core_callbacks *callback
     c->queue.cap = QUEUE_MIN;
     c->deps = *deps;
     c->callbacks = *callbacks;
-    registry_set_names(deps->registry, publish_would_choose, deps->publisher);
+    registry_set_names(deps->registry, publish_has_chosen, deps->publisher);
     *out = c;
     return 0;
 }

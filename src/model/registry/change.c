@@ -81,7 +81,7 @@ void replica_close_gap(struct registry *r, struct effects *out)
 }
 
 /* Returns whether watchers should see a change. They do not see a CHANGE_STATE that leaves the verdict as it was, which
- * reports only a new owning node. */
+ * reports only a new owning node or new evidence. */
 static bool is_visible(const struct registry_change *x)
 {
     bool has_new_verdict = x->old_state != x->new_state || x->has_new_finding;

@@ -17,16 +17,35 @@
 #include "model/registry/write/op.h"
 #include "model/registry/write/reconcile.h"
 
+/* Returns whether the evidence accounts for the state. It may not if a service file or a default check was edited while
+ * the server was down, because outcomes are stored by position. */
+static bool is_explained(const struct instance *i, struct verdict v)
+{
+    bool has_failure = false;
+    for (size_t k = 0; k < instance_n_checks(i); k++)
+        if (!i->checks->specs[k].has_tag && !check_is_port_probe(i->checks->source, k))
+            has_failure |= stored_outcome(v.evidence, k) > CHECK_OUTCOME_WARNING;
+    if (v.evidence.is_overdue || v.state == STATE_DRAINING)
+        return true;
+    return has_failure != instance_state_is_healthy(v.state);
+}
+
 /* Gives the checks the saved health and the saved check `tags`. The server's downtime says nothing about an instance,
  * so it stays in its names until there is new evidence. */
 static void restore_health(struct registry *r, struct entry *e, const struct store_record *rec, const char *tags,
                            uint64_t now_ms)
 {
     struct instance_checks *checks = e->pub.checks;
-    const struct verdict saved = verdict_complete(&e->pub, record_verdict(rec));
+    struct verdict saved = record_verdict(rec);
+    if (!is_explained(&e->pub, saved))
+        saved.evidence.is_recorded = false;
+    saved = verdict_complete(&e->pub, saved);
+    overdue_restore(e, saved, now_ms);
+    /* Without evidence, the checks of an instance that is down start over, so that `remove=` blames none of them. */
+    if (saved.finding == FINDING_FAILED && !saved.evidence.is_recorded)
+        saved = verdict_complete(&e->pub, plain_verdict(STATE_STARTING));
     checks_restore(checks, saved);
     check_tags_restore(checks, tags);
-    overdue_restore(e, saved, now_ms);
     if (saved.state == STATE_CRITICAL || finding_is_notable(saved.finding)) /* The next grade starts from this one. */
         entry_set_verdict(r, e, saved);
 
@@ -109,9 +128,10 @@ int registry_restore_health(struct registry *r, const struct store_record *rec, 
     if (rc != 0)
         return rc;
     enum instance_state old = e->pub.state;
+    enum finding old_finding = e->pub.finding;
     e->pub.drains = rec->drains;
     restore_health(r, e, rec, rec->check_tags, now_ms);
-    if (e->pub.state != old)
+    if (e->pub.state != old || e->pub.finding != old_finding)
         change_add(r, out, e, CHANGE_STATE, old);
     return entry_reconcile(r, e, NULL, now_ms, out);
 }

@@ -29,6 +29,8 @@ enum check_outcome certain_outcome(struct stored_evidence s, size_t k)
 
 void stored_outcome_add(struct stored_evidence *s, size_t k, enum check_outcome outcome)
 {
+    if (k >= OUTCOMES_MAX - 1 && outcome >= CHECK_OUTCOME_CRITICAL)
+        outcome = CHECK_OUTCOME_NONE;
     if (outcome <= stored_outcome(*s, k))
         return;
     s->outcomes &= ~(OUTCOME_MASK << shift_of(k));

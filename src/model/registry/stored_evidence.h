@@ -20,7 +20,7 @@ enum check_outcome {
 };
 
 #define OUTCOME_BITS 3
-#define OUTCOMES_MAX 20 /* Further checks share the last outcome, which is the worst of theirs. */
+#define OUTCOMES_MAX 20 /* Further checks share the last outcome, which is unknown if one of them fails. */
 
 /* Every instance has two of these, so it fits in a word. If it is all zero, it is absent. */
 struct stored_evidence {

@@ -124,7 +124,7 @@ struct publish_membership publish_tagged(const struct publisher *p, const struct
     return judge(p, i, n != NULL ? pub_latest_list(n) : NULL, (struct served_name){0}, false);
 }
 
-bool publish_would_choose(const void *publisher, const struct instance *i)
+bool publish_has_chosen(const void *publisher, const struct instance *i)
 {
     char label[LISTED_LABEL_SIZE];
     for (size_t name = LISTED_SERVICE + 1; i->publish != NULL && name < listed_count(i->spec); name++) {

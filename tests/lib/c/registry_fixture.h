@@ -18,7 +18,8 @@
  *     overrides                  prints the stored overrides, and each instance's weight and priority in effect
  *     store ok|failing|holding   the store commits immediately (default), fails immediately, or queues operations
  *     commit N | refuse N        commits or fails the next N queued operations
- *     restore SERVICE ID ADDRESS PORT [register options, draining= state= away=T] | restore SERVICE ID hold=T
+ *     restore SERVICE ID ADDRESS PORT [register options, draining= state= finding= evidence= away=T]
+ *     restore SERVICE ID hold=T
  *                                loads a stored record, as at startup after a downtime of `away`
  *     add-static SERVICE ID ADDRESS PORT file=NAME [register options] | remove-static SERVICE ID
  *                                adds or removes a static (file-defined) instance
@@ -29,7 +30,8 @@
  *     shared [slack=T]           starts over with an empty, paused registry in cluster mode
  *     pause | resume | sync | orphan SERVICE ID
  *     undecided N                completes the next N queued operations with an unknown outcome
- *     replicate SERVICE ID ADDRESS PORT [register options, owner=NODE state= draining= passed= revision=N]
+ *     replicate SERVICE ID ADDRESS PORT [register options, owner=NODE state= finding= evidence= draining= passed=
+ *                                        failed_since= revision=N]
  *     replicate SERVICE ID gone|held [reason=CHANGE hold=T revision=N]
  *                                replicates another node's write or delete; the owner defaults to this node
  *     replicate-setting KEY VALUE|gone [revision=N by=ACTOR] | orphan-setting KEY

@@ -96,6 +96,7 @@ static void do_replicate(struct registry_fixture *w, const struct words *a)
                                .state = (uint8_t)script_state(script_option(a, "state", 0)),
                                .finding = (uint8_t)finding_parse(cstr_or_empty(script_option(a, "finding", 0))),
                                .evidence = stored_evidence_parse(script_option(a, "evidence", 0)),
+                               .has_failed_since = script_option(a, "failed_since", 0) != NULL,
                                .drains = script_option(a, "draining", 0) != NULL,
                                .hold_ms = hold != NULL ? script_ms(hold) : 0,
                                .remote_owner = find_owner(w, script_option(a, "owner", 0)),

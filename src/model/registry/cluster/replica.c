@@ -94,6 +94,9 @@ static void start_local_lease(struct registry *r, const struct replica_update *c
     }
     if (rec->has_failed_since)
         v = verdict_complete(&e->pub, instance_known_failure(&e->pub));
+    else if (c->keeps_results)
+        v = instance_own_verdict(&e->pub);
+    overdue_restore(e, v, now_ms); /* The overlay may have found the client silent since the record was written. */
     if (!c->keeps_results)
         checks_restore(e->pub.checks, v);
     check_tags_resume(e);

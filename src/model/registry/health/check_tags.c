@@ -93,10 +93,11 @@ static bool outlasts_timeout(const struct instance *i, size_t k, uint64_t now_ms
     return now_ms - since_ms < GRADE_PATIENCE_MS && !has_other_tag_holder(i, k);
 }
 
-static bool outlasts_rate_limit(const struct instance *i, size_t k, uint64_t now_ms)
+static bool outlasts_rate_limit(const struct instance *i, size_t k, const struct check_result *result, uint64_t now_ms)
 {
     const struct check_state *c = &i->checks->states[k];
-    bool has_just_begun = c->status == CHECK_PASSING || now_ms < c->since_ms + INCONCLUSIVE_MS;
+    uint64_t lasted_ms = result->is_provisional ? result->duration_ms : now_ms - c->since_ms;
+    bool has_just_begun = c->status == CHECK_PASSING || lasted_ms < INCONCLUSIVE_MS;
     bool knows_other_checks = instance_may_record_evidence(i);
     return has_just_begun || !knows_other_checks || !has_other_tag_holder(i, k);
 }
@@ -107,7 +108,7 @@ bool check_tags_are_spared(const struct instance *i, size_t k, const struct chec
     if (!check->has_tag || !check_grants_tag(&i->checks->states[k]))
         return false;
     if (result->is_inconclusive)
-        return outlasts_rate_limit(i, k, now_ms);
+        return outlasts_rate_limit(i, k, result, now_ms);
     bool is_adaptive = check->is_adaptive || result->is_provisional;
     return is_adaptive && result->kind == FAILURE_TIMEOUT && outlasts_timeout(i, k, now_ms);
 }

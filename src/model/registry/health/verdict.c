@@ -1,5 +1,5 @@
 /* Data flows one way: from the results of checks to evidence, and from there to a verdict, which is stored together
- * with that evidence. Only verdict_complete goes back, for what an older release has written. */
+ * with that evidence. verdict_complete goes back, for what an older release has written. */
 #include "model/registry/health/verdict.h"
 
 #include "model/registry/cluster/host.h"
@@ -71,8 +71,9 @@ struct verdict verdict_build(const struct instance *i, const struct instance_spe
                              uint64_t now_ms)
 {
     struct verdict v = {.finding = grade_instance(ev), .evidence = ev->checks};
-    if (ev->is_silent && v.finding > FINDING_UNSTEADY)
-        v.evidence.is_overdue = v.evidence.is_recorded = true;
+    v.evidence.is_overdue = ev->is_silent && v.finding > FINDING_UNSTEADY;
+    if (v.evidence.is_overdue || i->stored_evidence.is_overdue) /* This needs a record even without checks. */
+        v.evidence.is_recorded = true;
     if (instance_has_lost_address(i, spec))
         v = verdict_in_state(v, STATE_CRITICAL);
     else if (ev->probed.sign == SIGN_PENDING || ev->reported.sign == SIGN_PENDING)

@@ -49,7 +49,7 @@ int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
         op->verdict = verdict_in_state(entry_verdict_with(e, op->spec, now_ms), STATE_DRAINING);
     else
         op->verdict = entry_verdict_with(e, op->spec, now_ms);
-    if (op->cause == OP_MARK_SILENT && spec_has_port_probe(op->spec))
+    if (op->cause == OP_MARK_SILENT && spec_has_port_probe(op->spec)) /* The old evidence lacks that check. */
         stored_outcome_add(&op->verdict.evidence, op->spec->n_checks - 1U, CHECK_OUTCOME_NONE);
     return 0;
 }
@@ -260,6 +260,8 @@ static void change_state(struct registry *r, const struct op *op, uint64_t revis
     bool has_new_state = op->verdict.state != old || e->pub.overlaid != STATE_NONE || op->drains != e->pub.drains;
     bool has_new_finding = op->verdict.finding != e->pub.finding;
     bool has_new_tags = op->spec != NULL;
+    if (old == STATE_MAINTENANCE && verdict_equal(op->verdict, instance_stored_verdict(&e->pub)))
+        has_new_state = has_new_finding = false; /* They differ only because the drain of the host hides them. */
     bool is_visible = has_new_state || has_new_finding || has_new_tags;
     if (!is_visible && !stored_evidence_is_new(op->verdict.evidence, e->pub.stored_evidence))
         return;

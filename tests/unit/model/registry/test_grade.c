@@ -156,6 +156,12 @@ FOR_ALL_EVIDENCE(claimed_address_of_a_silent_client_is_down)
         assert_int_equal(grade_of(&ev), GRADE_DOWN);
 }
 
+FOR_ALL_EVIDENCE(timeout_after_an_error_response_gains_no_vote)
+{
+    if (ev.previous == FINDING_ERROR)
+        assert_int_not_equal(grade_instance(&ev), FINDING_FAILING);
+}
+
 /* Each change is a write, so the same evidence must not cause them for ever. */
 FOR_ALL_EVIDENCE(finding_settles)
 {
@@ -252,6 +258,7 @@ int main(void)
         cmocka_unit_test(blind_server_never_takes_an_address_for_vacant),
         cmocka_unit_test(stranger_at_a_vacant_address_is_a_last_resort_for_10_s_at_most),
         cmocka_unit_test(claimed_address_of_a_silent_client_is_down),
+        cmocka_unit_test(timeout_after_an_error_response_gains_no_vote),
         cmocka_unit_test(finding_settles),
         cmocka_unit_test(pending_result_raises_nothing),
         cmocka_unit_test(findings_are_read_back_by_name),

@@ -27,15 +27,15 @@ static void invalid_text_is_no_evidence(void **state)
         assert_null(stored_evidence_format(stored_evidence_parse(texts[k]), text));
 }
 
-static void checks_beyond_the_limit_share_their_worst_outcome(void **state)
+static void checks_beyond_the_limit_share_no_failure(void **state)
 {
     struct stored_evidence s = {.is_overdue = true, .is_recorded = true};
     char text[STORED_EVIDENCE_TEXT_SIZE];
     for (size_t k = 0; k < 64; k++)
-        stored_outcome_add(&s, k, k == 40 ? CHECK_OUTCOME_NO_REPLY : CHECK_OUTCOME_CRITICAL);
+        stored_outcome_add(&s, k, k <= 40 ? CHECK_OUTCOME_CRITICAL : CHECK_OUTCOME_PASSING);
     s = stored_evidence_parse(stored_evidence_format(s, text));
     assert_int_equal(stored_outcome(s, OUTCOMES_MAX - 2), CHECK_OUTCOME_CRITICAL);
-    assert_int_equal(stored_outcome(s, 63), CHECK_OUTCOME_NO_REPLY);
+    assert_int_equal(stored_outcome(s, 63), CHECK_OUTCOME_NONE);
     assert_true(s.is_overdue);
 }
 
@@ -44,7 +44,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(valid_text_is_read_back),
         cmocka_unit_test(invalid_text_is_no_evidence),
-        cmocka_unit_test(checks_beyond_the_limit_share_their_worst_outcome),
+        cmocka_unit_test(checks_beyond_the_limit_share_no_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
