@@ -31,6 +31,7 @@ struct agent_lease {
     bool is_announced;                  /* Its registration has been logged. */
     bool has_unseen_crash;              /* It has crashed before its registration, which must be made up for. */
     bool has_result[LEASE_REPORTS_MAX]; /* for each check: the server may have a result, which a failure must replace */
+    uint8_t n_to_withhold[LEASE_REPORTS_MAX]; /* for each check; see withhold_from_older_server */
 
     /* For an instance that an earlier agent has left. */
     bool is_container;
@@ -197,6 +198,23 @@ static void encode_register(struct lease_client *c, struct lease *lease, struct 
     spec_request_encode(requests, a->service, a->spec, NULL, lease->holder, false);
 }
 
+/* Returns whether to omit a report because a server of 1.2 cannot take the 429 of a tag check. That server takes the tag
+ * only from a holder that reports nothing after another has gained it. The two reports after a promotion are therefore
+ * omitted too, so that the old holder's agent notices the demotion first. */
+static bool withhold_from_older_server(struct lease_client *c, const struct check_report *report,
+                                       uint8_t *n_to_withhold)
+{
+    bool is_inconclusive = report->status == CHECK_WARNING && report->is_provisional;
+    if (is_inconclusive) {
+        *n_to_withhold = client_may_use(&c->client, FEATURE_EVIDENCE) ? 0 : 2;
+        return *n_to_withhold > 0;
+    }
+    if (report->status != CHECK_PASSING || *n_to_withhold == 0)
+        return false;
+    (*n_to_withhold)--;
+    return true;
+}
+
 static size_t encode_reports(struct lease_client *c, struct lease *lease, bool only_failures, struct buf *requests)
 {
     struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
@@ -205,8 +223,7 @@ static size_t encode_reports(struct lease_client *c, struct lease *lease, bool o
         struct check_report stated = a->item->reports[k].stated;
         if (stated.status == CHECK_NONE || (only_failures && stated.status != CHECK_CRITICAL))
             continue;
-        bool is_inconclusive = stated.status == CHECK_WARNING && stated.is_provisional;
-        if (is_inconclusive && !client_may_use(&c->client, FEATURE_EVIDENCE)) /* A plain warning would take the tag. */
+        if (withhold_from_older_server(c, &stated, &a->n_to_withhold[k]))
             continue;
         bool has_result = a->has_result[k] || a->item->spec->more->checks[k].initial != CHECK_NONE;
         if (stated.status == CHECK_CRITICAL && a->item->is_starting && !has_result)

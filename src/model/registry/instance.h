@@ -129,6 +129,7 @@ struct instance_checks {
     uint64_t flap_ms;             /* Lease clock time at which the leaky bucket of health changes will be empty. */
     uint64_t suppressed_until_ms; /* End of the latest flap suppression on the lease clock, or 0. */
     uint64_t movable_ms;          /* In a cluster, the end of the cooldown after a takeover, on the lease clock. */
+    uint64_t overlap_until_ms;    /* Until then, a check tag may be moving in its service, on the lease clock. */
     uint64_t renew_by_ms;         /* When RENEW_TIMEOUT ends on the lease clock; 0 unless it is running. */
     uint32_t renew_timeout_ms;
     uint32_t min_interval_ms; /* Between regular probes, while another node owns the instance. */

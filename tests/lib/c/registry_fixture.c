@@ -420,6 +420,7 @@ static void do_write(struct registry_fixture *w, const struct words *a)
         ev.u.report.note = a->n > 4 ? a->at[4] : NULL;
         ev.u.report.check = script_option(a, "check", 0);
         ev.u.report.is_provisional = script_option(a, "provisional", 0) != NULL;
+        ev.u.report.failing_s = (uint8_t)atoi(cstr_or_empty(script_option(a, "failing", 0)));
     }
     script_step(w, &ev);
 }

@@ -10,7 +10,7 @@
  *     register SERVICE ID|- ADDRESS PORT [ttl= weight= priority= tag= meta=k=v port=name:number check=
  *                                         imported=yes check_tags=a,b author= holder= keeper= silent=]
  *     renew SERVICE ID | deregister SERVICE ID [hold=T unhold=yes crashed=yes] | drain SERVICE ID | undrain SERVICE ID
- *     report SERVICE ID STATUS [note check= provisional=yes]
+ *     report SERVICE ID STATUS [note check= provisional=yes failing=SECONDS]
  *     probe SERVICE ID INDEX STATUS [output] [epoch=N]
  *     set SERVICE [ID] [weight= priority= answer= reset=yes force=yes] | host HOST [reason= reset=yes]
  *                                changes an override; these, the requests above and `replicate` accept by=ACTOR

@@ -11,14 +11,15 @@
 #include "base/minmax.h"
 #include "base/must.h"
 #include "model/registry/entry.h"
-#include "model/registry/health/verdict.h"
 #include "model/registry/lease/timer.h"
 #include "model/registry/private.h"
 #include "model/registry/write/op.h"
 
-/* How long a holder keeps a tag through 429 beside another holder. By its next probe, the others have been probed too,
- * so a rate limit that hits them all takes no tag. */
-#define INCONCLUSIVE_MS 1000
+/* An old holder may still pass its check after a new one has gained the tag, so a later 429 can end their overlap. That
+ * is expected for long only if the new one had responded with 429 itself, which shows that standbys do. */
+#define OVERLAP_MS         5000
+#define STANDBY_OVERLAP_MS 300000
+#define INCONCLUSIVE_MS    1000 /* It takes a second 429, by which time the other holders have been probed too. */
 
 void check_tags_tally(struct tag_tally *tally, const struct instance *i, size_t k, const struct check_state *c)
 {
@@ -98,8 +99,8 @@ static bool outlasts_rate_limit(const struct instance *i, size_t k, const struct
     const struct check_state *c = &i->checks->states[k];
     uint64_t lasted_ms = result->is_provisional ? result->duration_ms : now_ms - c->since_ms;
     bool has_just_begun = c->status == CHECK_PASSING || lasted_ms < INCONCLUSIVE_MS;
-    bool knows_other_checks = instance_may_record_evidence(i);
-    return has_just_begun || !knows_other_checks || !has_other_tag_holder(i, k);
+    bool may_end_overlap = now_ms < i->checks->overlap_until_ms && !has_just_begun;
+    return !may_end_overlap || !has_other_tag_holder(i, k);
 }
 
 bool check_tags_are_spared(const struct instance *i, size_t k, const struct check_result *result, uint64_t now_ms)
@@ -189,12 +190,25 @@ static void contest_check(struct check_state *c, const struct check_spec *check,
     }
 }
 
+/* Call it before the gain is applied. */
+static uint32_t expected_overlap_ms(const struct instance *gainer)
+{
+    for (size_t k = 0; k < instance_n_check_specs(gainer); k++)
+        if (instance_check_spec(gainer, k)->has_tag &&
+            stored_outcome(gainer->stored_evidence, k) == CHECK_OUTCOME_WARNING)
+            return STANDBY_OVERLAP_MS;
+    return OVERLAP_MS;
+}
+
 /* Contests the tag's other holders. Every node sees the gain, and handles the holders that it owns. The scheduler also
  * probes them early. */
 static void contest_tag(struct registry *r, const struct entry *gainer, const char *tag, uint64_t now_ms)
 {
     char text[CHECK_SPEC_TEXT_MAX];
+    uint64_t overlap_until_ms = now_ms + expected_overlap_ms(&gainer->pub);
     LIST_FOR_EACH (struct instance, i, &gainer->pub.service->ordered, link) {
+        if (i->checks != NULL) /* The gainer too may be the one that steps down. */
+            i->checks->overlap_until_ms = MAX(i->checks->overlap_until_ms, overlap_until_ms);
         if (i == &gainer->pub || i->remote_owner != NULL)
             continue;
         for (size_t k = 0; k < instance_n_checks(i); k++) {

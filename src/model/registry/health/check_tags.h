@@ -17,9 +17,10 @@ void check_tags_tally(struct tag_tally *tally, const struct instance *i, size_t 
 struct tag_tally check_tags_tally_all(const struct instance *i);
 /* Appends the tags that the entry borrows if it has `spec`; see registry_set_tag_lender. */
 void check_tags_add_borrowed(const struct entry *e, const struct instance_spec *spec, char tags[CHECK_TAGS_SIZE]);
-/* Returns whether the instance keeps the tag of its check `k` through a result that says nothing about its role, which
- * it does unless another holder works. An inconclusive result has no time limit. The timeouts of an adaptive check have
- * that of GRADE_PATIENCE_MS; if the instance is not up anyway, its grade decides instead. */
+/* Returns whether the instance keeps the tag of its check `k` through a result that says nothing about its role. It
+ * does through an inconclusive one, unless the tag has recently been gained and another holder works. It does through
+ * the timeouts of an adaptive check for GRADE_PATIENCE_MS, unless another holder works; but if the instance is not up
+ * anyway, its grade decides instead. */
 bool check_tags_are_spared(const struct instance *i, size_t k, const struct check_result *result, uint64_t now_ms);
 /* Returns whether the tags that a locally owned instance's passing checks grant (`tag=`) differ from those in its
  * spec, apart from gains that the quota postpones, or whether it has now given the answer that it owed. */

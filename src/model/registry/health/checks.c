@@ -64,6 +64,7 @@ void checks_replace(struct entry *e, struct instance_checks *checks)
         checks->n_suppressions = old->n_suppressions;
         checks->flap_ms = old->flap_ms;
         checks->movable_ms = old->movable_ms;
+        checks->overlap_until_ms = old->overlap_until_ms;
         checks->blind_ms = old->blind_ms;
         checks->named_ms = old->named_ms;
         checks->is_suspected = old->is_suspected;

@@ -16,7 +16,7 @@ void registry_set_nodes(struct registry *r, const struct node_list *nodes)
     r->nodes = nodes;
 }
 
-bool instance_may_record_evidence(const struct instance *i)
+static bool may_record_evidence(const struct instance *i)
 {
     return nodes_may_use(const_service_entry_of(i->service)->registry->nodes, FEATURE_EVIDENCE);
 }
@@ -84,7 +84,7 @@ struct verdict verdict_build(const struct instance *i, const struct instance_spe
         v.state = STATE_CRITICAL;
     else
         v.state = ev->has_warning ? STATE_WARNING : STATE_PASSING;
-    return instance_may_record_evidence(i) ? v : downgrade(v);
+    return may_record_evidence(i) ? v : downgrade(v);
 }
 
 struct verdict verdict_of_dead_node(const struct instance *i)
@@ -92,7 +92,7 @@ struct verdict verdict_of_dead_node(const struct instance *i)
     struct verdict v = plain_verdict(STATE_CRITICAL);
     for (size_t k = 0; k < instance_n_check_specs(i); k++) {
         stored_outcome_add(&v.evidence, k, CHECK_OUTCOME_NONE);
-        v.evidence.is_recorded = instance_may_record_evidence(i);
+        v.evidence.is_recorded = may_record_evidence(i);
     }
     return v;
 }

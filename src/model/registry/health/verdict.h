@@ -4,8 +4,6 @@
 
 #include "model/registry/entry.h"
 
-/* Returns whether all nodes know FEATURE_EVIDENCE. */
-bool instance_may_record_evidence(const struct instance *i);
 /* Returns the verdict of the evidence for an instance that has `spec`, or is about to get it. Its state is starting,
  * passing, warning, critical or held. It has nothing that another node of the cluster would not know. */
 struct verdict verdict_build(const struct instance *i, const struct instance_spec *spec, const struct evidence *ev,
