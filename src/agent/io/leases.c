@@ -19,6 +19,11 @@
 #define PROBE_TIMEOUT_MS 100    /* The container is on this host. */
 #define PROBE_BUDGET_MS  500    /* per round, so that probes cannot delay the other renewals much */
 
+struct withholding {   /* See withhold_from_older_server. */
+    bool was_passing;  /* in the latest report that was sent */
+    uint8_t n_reports; /* further passing ones to omit */
+};
+
 struct agent_lease {
     struct map_node node; /* The hash is manifest_key. */
     struct lease lease;
@@ -31,7 +36,7 @@ struct agent_lease {
     bool is_announced;                  /* Its registration has been logged. */
     bool has_unseen_crash;              /* It has crashed before its registration, which must be made up for. */
     bool has_result[LEASE_REPORTS_MAX]; /* for each check: the server may have a result, which a failure must replace */
-    uint8_t n_to_withhold[LEASE_REPORTS_MAX]; /* for each check; see withhold_from_older_server */
+    struct withholding withholding[LEASE_REPORTS_MAX]; /* for each check */
 
     /* For an instance that an earlier agent has left. */
     bool is_container;
@@ -198,21 +203,25 @@ static void encode_register(struct lease_client *c, struct lease *lease, struct 
     spec_request_encode(requests, a->service, a->spec, NULL, lease->holder, false);
 }
 
-/* Returns whether to omit a report because a server of 1.2 cannot take the 429 of a tag check. That server takes the tag
- * only from a holder that reports nothing after another has gained it. The two reports after a promotion are therefore
- * omitted too, so that the old holder's agent notices the demotion first. */
-static bool withhold_from_older_server(struct lease_client *c, const struct check_report *report,
-                                       uint8_t *n_to_withhold)
+/* Returns whether to omit a report because a server of 1.2 cannot take the 429 of a tag check. That server takes the
+ * tag only from a holder that reports nothing after another has gained it. The first reports after a promotion are
+ * therefore omitted too, so that the old holder's agent notices the demotion first. */
+static bool withhold_from_older_server(struct lease_client *c, const struct check_report *report, struct withholding *w)
 {
+    enum { STANDBY_S = 5, PROMOTION_REPORTS = 2 }; /* A holder's shorter 429 is more likely a rate limit. */
     bool is_inconclusive = report->status == CHECK_WARNING && report->is_provisional;
     if (is_inconclusive) {
-        *n_to_withhold = client_may_use(&c->client, FEATURE_EVIDENCE) ? 0 : 2;
-        return *n_to_withhold > 0;
+        bool is_older = !client_may_use(&c->client, FEATURE_EVIDENCE);
+        bool is_standby = !w->was_passing || report->failing_s >= STANDBY_S;
+        w->n_reports = is_older && is_standby ? PROMOTION_REPORTS : 0;
+        return is_older;
     }
-    if (report->status != CHECK_PASSING || *n_to_withhold == 0)
-        return false;
-    (*n_to_withhold)--;
-    return true;
+    if (report->status == CHECK_PASSING && w->n_reports > 0) {
+        w->n_reports--;
+        return true;
+    }
+    w->was_passing = report->status == CHECK_PASSING;
+    return false;
 }
 
 static size_t encode_reports(struct lease_client *c, struct lease *lease, bool only_failures, struct buf *requests)
@@ -223,7 +232,7 @@ static size_t encode_reports(struct lease_client *c, struct lease *lease, bool o
         struct check_report stated = a->item->reports[k].stated;
         if (stated.status == CHECK_NONE || (only_failures && stated.status != CHECK_CRITICAL))
             continue;
-        if (withhold_from_older_server(c, &stated, &a->n_to_withhold[k]))
+        if (withhold_from_older_server(c, &stated, &a->withholding[k]))
             continue;
         bool has_result = a->has_result[k] || a->item->spec->more->checks[k].initial != CHECK_NONE;
         if (stated.status == CHECK_CRITICAL && a->item->is_starting && !has_result)

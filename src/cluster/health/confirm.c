@@ -256,8 +256,8 @@ static bool repeats_confirmed_error(const struct check_state *state, const struc
 {
     bool is_confirmed = state->status == CHECK_CRITICAL && !state->is_unconfirmed;
     bool has_passed_recently = state->has_succeeded && state->failing_s * 1000 < GRADE_PATIENCE_MS;
-    return result->kind == FAILURE_ERROR && state->last_failure == CHECK_OUTCOME_ERROR && is_confirmed &&
-           has_passed_recently;
+    bool is_another_error = result->kind == FAILURE_ERROR && state->last_failure == CHECK_OUTCOME_ERROR;
+    return is_another_error && is_confirmed && has_passed_recently;
 }
 
 /* Handles a failure that would make or keep its check critical, and has no confirmation yet. Returns true if the caller

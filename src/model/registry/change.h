@@ -26,8 +26,8 @@ struct registry_change *service_changed(struct registry *r, struct service_entry
  * changes from watchers until they are told to resynchronize. */
 void replica_advance_revision(struct registry *r, uint64_t revision);
 /* Call this after applying a committed write in a cluster; `from` is the index of the write's first effect. It hides
- * from watchers (is_quiet) each change of only the owner or the evidence, and every instance change if writes have arrived out of
- * order (has_gap). In that case it also appends EFFECT_GAP to make them resynchronize, unless the node is paused. */
+ * from watchers (is_quiet) each change of only the owner or the evidence, and every instance change if writes have
+ * arrived out of order (has_gap). It then also appends EFFECT_GAP, unless the node is paused. */
 void replica_finish_write(struct registry *r, struct effects *out, size_t from);
 /* Ends a period in which changes were hidden from watchers (has_gap). Increments the revision and appends EFFECT_GAP,
  * which makes them resynchronize. */

@@ -39,7 +39,8 @@ void stored_outcome_add(struct stored_evidence *s, size_t k, enum check_outcome 
 
 bool stored_evidence_is_new(struct stored_evidence s, struct stored_evidence old)
 {
-    return s.is_recorded && (!old.is_recorded || s.outcomes != old.outcomes || s.is_overdue != old.is_overdue);
+    bool is_same = old.is_recorded && s.outcomes == old.outcomes && s.is_overdue == old.is_overdue;
+    return s.is_recorded && !is_same;
 }
 
 const char *stored_evidence_format(struct stored_evidence s, char out[STORED_EVIDENCE_TEXT_SIZE])

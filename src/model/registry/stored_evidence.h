@@ -30,7 +30,7 @@ struct stored_evidence {
 };
 
 enum check_outcome stored_outcome(struct stored_evidence s, size_t k);
-/* Like stored_outcome, but CHECK_OUTCOME_NONE for a failure that a verdict only implies: any check may have caused it. */
+/* Like stored_outcome, but CHECK_OUTCOME_NONE for a failure that a verdict only implies: the check is unknown. */
 enum check_outcome certain_outcome(struct stored_evidence s, size_t k);
 /* Gives check `k` the outcome, unless it already has a worse one. */
 void stored_outcome_add(struct stored_evidence *s, size_t k, enum check_outcome outcome);

@@ -16,10 +16,10 @@
 #include "model/registry/write/op.h"
 
 /* An old holder may still pass its check after a new one has gained the tag, so a later 429 can end their overlap. That
- * is expected for long only if the new one had responded with 429 itself, which shows that standbys do. */
-#define OVERLAP_MS         5000
-#define STANDBY_OVERLAP_MS 300000
-#define INCONCLUSIVE_MS    1000 /* It takes a second 429, by which time the other holders have been probed too. */
+ * is expected for long only after a promotion, and not when several holders of a shared tag start together. */
+#define OVERLAP_MS           5000
+#define PROMOTION_OVERLAP_MS 300000
+#define INCONCLUSIVE_MS      1000 /* It takes a second 429, by which time the other holders have been probed too. */
 
 void check_tags_tally(struct tag_tally *tally, const struct instance *i, size_t k, const struct check_state *c)
 {
@@ -50,16 +50,24 @@ static bool is_demotion(const struct tag_tally *tally)
     return tally->is_any_denied && !tally->is_any_unanswered;
 }
 
+/* Returns the index of the instance's check for the tag, or -1 if it has only borrowed that. */
+static int find_tag_check(const struct instance *i, const char *tag)
+{
+    char text[CHECK_SPEC_TEXT_MAX];
+    for (uint16_t k = 0; k < instance_n_check_specs(i); k++) {
+        const struct check_spec *check = instance_check_spec(i, k);
+        if (check->has_tag && label_equal(check_tag(check, text), tag))
+            return k;
+    }
+    return -1;
+}
+
 /* Holders that hang together, or reach a rate limit together, must not take the tag from each other. */
 static bool is_working(const struct instance *i, const char *tag)
 {
-    char text[CHECK_SPEC_TEXT_MAX];
-    for (size_t k = 0; k < instance_n_check_specs(i); k++) {
-        const struct check_spec *check = instance_check_spec(i, k);
-        bool is_for_tag = check->has_tag && label_equal(check_tag(check, text), tag);
-        if (is_for_tag && instance_check_outcome(i, k) != CHECK_OUTCOME_PASSING)
-            return false;
-    }
+    int check = find_tag_check(i, tag);
+    if (check >= 0 && instance_check_outcome(i, (size_t)check) != CHECK_OUTCOME_PASSING)
+        return false;
     for (size_t k = 0; k < instance_n_checks(i); k++)
         if (i->checks->states[k].kind == FAILURE_TIMEOUT)
             return false;
@@ -190,14 +198,11 @@ static void contest_check(struct check_state *c, const struct check_spec *check,
     }
 }
 
-/* Call it before the gain is applied. */
-static uint32_t expected_overlap_ms(const struct instance *gainer)
+/* Returns whether the check had denied the tag before. Call it before the gain is applied. */
+static bool is_promotion(const struct instance *gainer, const char *tag)
 {
-    for (size_t k = 0; k < instance_n_check_specs(gainer); k++)
-        if (instance_check_spec(gainer, k)->has_tag &&
-            stored_outcome(gainer->stored_evidence, k) == CHECK_OUTCOME_WARNING)
-            return STANDBY_OVERLAP_MS;
-    return OVERLAP_MS;
+    int check = find_tag_check(gainer, tag);
+    return check >= 0 && stored_outcome(gainer->stored_evidence, (size_t)check) != CHECK_OUTCOME_NONE;
 }
 
 /* Contests the tag's other holders. Every node sees the gain, and handles the holders that it owns. The scheduler also
@@ -205,7 +210,7 @@ static uint32_t expected_overlap_ms(const struct instance *gainer)
 static void contest_tag(struct registry *r, const struct entry *gainer, const char *tag, uint64_t now_ms)
 {
     char text[CHECK_SPEC_TEXT_MAX];
-    uint64_t overlap_until_ms = now_ms + expected_overlap_ms(&gainer->pub);
+    uint64_t overlap_until_ms = now_ms + (is_promotion(&gainer->pub, tag) ? PROMOTION_OVERLAP_MS : OVERLAP_MS);
     LIST_FOR_EACH (struct instance, i, &gainer->pub.service->ordered, link) {
         if (i->checks != NULL) /* The gainer too may be the one that steps down. */
             i->checks->overlap_until_ms = MAX(i->checks->overlap_until_ms, overlap_until_ms);

@@ -34,6 +34,8 @@ static void apply_result(struct entry *e, size_t i, const struct check_result *r
                          uint64_t now_ms)
 {
     struct check_state *c = &e->pub.checks->states[i];
+    if (c->keeps_tag && c->is_inconclusive && result->status == CHECK_PASSING)
+        e->pub.checks->overlap_until_ms = 0; /* Its 429 was a rate limit, and no demotion. */
     bool has_new_status = check_step(c, &e->pub.checks->specs[i], result, now_ms);
     bool has_new_output = !cstr_equal(c->output, output.text);
     if (has_new_status || has_new_output)
