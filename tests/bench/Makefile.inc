@@ -61,7 +61,7 @@ bench-store: rollcalld $(bench_tools)
 	$(bench_run) store
 
 bench-cluster: rollcalld $(bench_tools)
-	$(bench_run) cluster fleet exchange
+	$(bench_run) cluster nodes exchange
 
 bench-http: rollcalld $(bench_tools)
 	$(srcdir)/tests/lib/peers "$(PEERS)" consul
@@ -95,6 +95,21 @@ bench-failover: rollcalld rollcall rollcall-agent
 bench-everyday: rollcalld rollcall rollcall-agent
 	$(srcdir)/tests/lib/peers "$(PEERS)" consul
 	ROLLCALL_TEST_PEERS="$(PEERS)" unshare --pid --mount-proc --fork --kill-child -- $(bench_run) everyday $(EVERYDAY_FLAGS)
+
+if FULL_BUILD
+check_PROGRAMS += tests/bench/own_host.so
+endif
+tests_bench_own_host_so_SOURCES = tests/bench/fleet/own_host.c
+tests_bench_own_host_so_CFLAGS = -std=gnu11 $(RC_WARN) -fPIC
+tests_bench_own_host_so_LDFLAGS = -shared
+tests_bench_own_host_so_LDADD =
+
+# Requires root, and fails if a goal is not met. FLEET_FLAGS takes options of tests/bench/run. Only a run without any
+# updates the results.
+.PHONY: bench-fleet
+bench-fleet: rollcalld rollcall-agent rollcall-cluster tests/bench/own_host.so tests/bench/target
+	flags='$(FLEET_FLAGS)'; \
+	unshare --pid --mount-proc --fork --kill-child -- $(bench_run) fleet $${flags:+--results= $$flags}
 
 .PHONY: bench-paths
 bench-paths: rollcalld $(bench_tools)

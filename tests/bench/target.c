@@ -1,7 +1,10 @@
 /* Target server for the benchmark of 10,000 HTTP health checks. It listens on all loopback addresses, responds to every
  * request with status 200, and keeps connections open.
  *
- * The program prints its port at startup. It exits when standard input closes. */
+ *     target [PORT...]
+ *
+ * With ports, it listens on all addresses, so run it in a network namespace. The program prints its ports at startup.
+ * It exits when standard input closes. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include <arpa/inet.h>
@@ -26,13 +29,13 @@ static void die(const char *context)
     exit(EXIT_FAILURE);
 }
 
-/* Binds the listener to the loopback device, so that other hosts cannot reach it. */
-static int open_listener(void)
+/* For port 0, binds the listener to the loopback device, so that other hosts cannot reach it. */
+static int open_listener(uint16_t port)
 {
-    struct sockaddr_in at = {.sin_family = AF_INET};
+    struct sockaddr_in at = {.sin_family = AF_INET, .sin_port = htons(port)};
     socklen_t len = sizeof(at);
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, "lo", sizeof("lo")) != 0 ||
+    if (fd < 0 || (port == 0 && setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, "lo", sizeof("lo")) != 0) ||
         bind(fd, (struct sockaddr *)&at, len) != 0 || listen(fd, BACKLOG) != 0 ||
         getsockname(fd, (struct sockaddr *)&at, &len) != 0)
         die("target");
@@ -71,14 +74,19 @@ static void respond(int fd)
         close(fd);
 }
 
-int main(void)
+int main(int argc, char **argv)
 {
     struct rlimit files;
     getrlimit(RLIMIT_NOFILE, &files);
     files.rlim_cur = files.rlim_max;
     setrlimit(RLIMIT_NOFILE, &files);
-    int epoll = epoll_create1(EPOLL_CLOEXEC), listener = open_listener();
-    watch(epoll, listener);
+    int epoll = epoll_create1(EPOLL_CLOEXEC);
+    int last_listener = open_listener(argc > 1 ? (uint16_t)atoi(argv[1]) : 0); /* Connections get higher numbers. */
+    watch(epoll, last_listener);
+    for (int i = 2; i < argc; i++) {
+        last_listener = open_listener((uint16_t)atoi(argv[i]));
+        watch(epoll, last_listener);
+    }
     watch(epoll, STDIN_FILENO);
     for (;;) {
         struct epoll_event events[EVENTS];
@@ -86,8 +94,8 @@ int main(void)
         for (int i = 0; i < n; i++) {
             if (events[i].data.fd == STDIN_FILENO)
                 return 0;
-            if (events[i].data.fd == listener)
-                accept_all(epoll, listener);
+            if (events[i].data.fd <= last_listener)
+                accept_all(epoll, events[i].data.fd);
             else
                 respond(events[i].data.fd);
         }

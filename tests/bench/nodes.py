@@ -96,7 +96,7 @@ class Bench:
         return total
 
     def measure(self, name, act):
-        self.progress.step(f"fleet: {name}", self.args.seconds / 3)
+        self.progress.step(f"nodes: {name}", self.args.seconds / 3)
         before = self.counters()
         act()
         self.phases[name] = self.counters() - before

@@ -1,0 +1,193 @@
+"""Three servers with etcd, TLS and stored tokens, and the hosts, each of which runs a real agent.
+
+    10.77.0.1 to .3    the servers
+    10.77.0.4          the router to the hosts, and the observer
+    10.78.0.0/16       the hosts; all these addresses are local in the router's namespace
+
+One process answers on the ports of all hosts. A blackhole route makes a host vanish without closing a connection."""
+
+import hashlib
+import json
+import math
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import machine
+from certificates import ClusterCredentials, write_secret
+from etcd_server import Etcd
+from hosts import Hosts
+from resp_client import Error, RespClient
+
+N_SERVERS = 3
+REGISTRY_PORT = 5380
+HOST_NETWORK = "10.78.0.0/16"
+PORTS = range(8000, 8010)
+HOSTS_PER_SERVICE = 50
+TOKEN_BATCH = 100
+
+
+def etcd_environment(programs):
+    """Returns the variables that `rollcall cluster` of this release puts into the unit of etcd."""
+    return dict(re.findall(r"^Environment=(ETCD_\w+)=(\w+)$", (programs / "rollcall-cluster").read_text(), re.M))
+
+
+class Server:
+    def __init__(self, site, number):
+        self.site, self.network, self.member = site, site.network[number], site.etcd.members[number]
+        self.name, self.address, self.process = f"server{number}", self.network.address, None
+        state = site.directory / f"{self.name}.state"
+        state.mkdir()
+        endpoints = [member.endpoint for member in site.etcd.members]
+        self.endpoint = f"{self.address}:{REGISTRY_PORT}"
+        self.options = {
+            **site.credentials.node_options(self.name, self.address), "server.state_dir": state, "server.user": "root",
+            "dns.listen": f"{self.address}:53", "access.closed": "yes", "registry.listen": self.endpoint,
+            "registry.services_dir": "", "store.type": "etcd", "etcd.node": self.name, "etcd.address": self.endpoint,
+            "etcd.endpoints": ",".join(endpoints[number:] + endpoints[:number])}
+
+    def boot(self):
+        self.site.network.plug(self.network.number)
+        self.member.start()
+        config = write_secret(self.site.directory / "rollcalld.conf", "")
+        options = [f"--option={key}={value}" for key, value in self.options.items()]
+        with self.network, open(self.site.logs / f"{self.name}.log", "ab") as log:
+            self.process = machine.start([self.site.programs / "rollcalld", "-c", config, *options], stderr=log)
+
+    def power_off(self):
+        self.site.network.cut(self.network.number)
+        if self.process is not None:
+            self.process.kill()
+            self.process.wait()
+        self.process = None
+        self.member.kill()
+
+    def call(self, *requests):
+        """Sends the requests as an administrator, and returns their replies."""
+        with self.site.router, RespClient((self.address, REGISTRY_PORT)) as client:
+            client.socket = self.site.credentials.ca.wrap(client.socket)
+            client.call("AUTH", self.site.credentials.token.read_text())
+            for request in requests:
+                client.send(*request)
+            return [client.read() for _ in requests]
+
+    def is_ready(self):
+        try:
+            return not isinstance(self.call(("DEREGISTER", "none", "none"))[0], Error)
+        except OSError:
+            return False
+
+    def client_addresses(self):
+        """Returns the remote address of each established connection to the registry."""
+        found = set()
+        for line in Path(f"/proc/{self.process.pid}/net/tcp").read_text().splitlines()[1:]:
+            local, remote, state = line.split()[1:4]
+            if local.endswith(f":{REGISTRY_PORT:04X}") and state == "01":
+                found.add(socket.inet_ntoa(int(remote.split(":")[0], 16).to_bytes(4, sys.byteorder)))
+        return found
+
+    def n_accepted(self):
+        """Returns the number of TCP connections that this server's host has accepted, across its reboots."""
+        with self.network:
+            names, values = re.findall(r"^Tcp: (.*)", Path("/proc/thread-self/net/snmp").read_text(), re.M)
+        return int(values.split()[names.split().index("PassiveOpens")])
+
+    def database_bytes(self):
+        return Path(self.member.directory, self.member.name, "member/snap/db").stat().st_size
+
+
+class Host:
+    def __init__(self, site, number, n_groups):
+        self.site, self.number, self.process = site, number, None
+        self.name, self.address = f"app{number}", f"10.78.{number // 250}.{number % 250 + 1}"
+        self.services = [f"group{number % n_groups}-{port}" for port in PORTS]
+        self.directory = site.directory / self.name / "services.d"
+        self.directory.mkdir(mode=0o755, parents=True)
+        self.token = write_secret(self.directory.with_name("token"), os.urandom(16).hex())
+        self.define(self.services)
+
+    def define(self, services):
+        """Every renewal repeats the results of the checks, so frequent probes would only load the machine."""
+        definitions = [{"name": name, "port": port, "check": {"tcp": f"{self.address}:{port}", "interval": "5m"}}
+                       for name, port in zip(self.services, PORTS) if name in services]
+        write_secret(self.directory / "services.json", json.dumps({"services": definitions}))
+
+    def start_agent(self):
+        site, first = self.site, self.number % N_SERVERS
+        servers = ",".join(server.endpoint for server in site.servers[first:] + site.servers[:first])
+        command = [site.programs / "rollcall-agent", "--server", servers, "--tls-ca", site.credentials.ca.pem,
+                   "--token-file", self.token, "--engine", "none", "--services", self.directory]
+        environment = {"LD_PRELOAD": site.build / "tests/bench/own_host.so", "FLEET_NAME": self.name,
+                       "FLEET_ADDRESS": self.address, "ROLLCALL_CONFIG": os.devnull,
+                       "ASAN_OPTIONS": "verify_asan_link_order=0"}
+        with site.router, open(site.logs / f"{self.name}.log", "ab") as log:
+            self.process = machine.start(command, machine.LOAD_CORE, env=environment, stderr=log)
+
+
+class Site:
+    def __init__(self, args, directory, cleanup):
+        """Starts only the hosts' ports. `cleanup` is an ExitStack."""
+        self.directory, self.logs = directory, Path(args.logs or directory)
+        self.build, self.programs = Path(args.build), Path(args.programs or args.build).resolve()
+        self.logs.mkdir(exist_ok=True)
+        self.network = Hosts(N_SERVERS + 1)
+        cleanup.callback(self.network.close)
+        *places, self.router = self.network
+        self.router.run("ip", "route", "add", "local", HOST_NETWORK, "dev", "lo")
+        for place in places:
+            place.run("ip", "route", "add", HOST_NETWORK, "via", self.router.address)
+        self.credentials = ClusterCredentials(directory, ",IP:".join(place.address for place in places))
+        self.etcd = Etcd(tls=directory, hosts=places, syncs=True)
+        cleanup.callback(self.etcd.clean)
+        for member in self.etcd.members:
+            member.tool.env.update(etcd_environment(self.programs))
+            member.log_path = self.logs / f"etcd-{member.name}.log"
+        self.servers = [Server(self, number) for number in range(N_SERVERS)]
+        for server in self.servers:
+            cleanup.callback(server.power_off)
+        self.hosts = [Host(self, number, math.ceil(args.hosts / HOSTS_PER_SERVICE)) for number in range(args.hosts)]
+        cleanup.callback(self.end_agents, self.hosts)
+        with self.router:  # It does the work of all hosts, so it must not wait for its turn among their agents.
+            ports = machine.start(["nice", "-n", "-10", self.build / "tests/bench/target", *map(str, PORTS)],
+                                  machine.LOAD_CORE, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
+        cleanup.callback(machine.stop, ports)
+
+    def create_tokens(self):
+        requests = [("TOKEN", "CREATE", f"host-{host.name}", hashlib.sha256(host.token.read_bytes()).hexdigest(),
+                     "write=*") for host in self.hosts]
+        for first in range(0, len(requests), TOKEN_BATCH):
+            for reply in self.servers[0].call(*requests[first:first + TOKEN_BATCH]):
+                if isinstance(reply, Error):
+                    raise machine.Failure(f"TOKEN CREATE, after {first} tokens: {reply}")
+
+    def running_servers(self):
+        return [server for server in self.servers if server.process is not None]
+
+    def hosts_of(self, server):
+        addresses = server.client_addresses()
+        return [host for host in self.hosts if host.address in addresses]
+
+    def _change_blackholes(self, verb, hosts):
+        lines = "".join(f"route {verb} blackhole {host.address} table local\n" for host in hosts)
+        self.router.run("ip", "-batch", str(write_secret(self.directory / "routes", lines)))
+
+    def cut(self, hosts):
+        """The agents only stop, because their exits would take CPU time from the measurement."""
+        self._change_blackholes("add", hosts)
+        for host in hosts:
+            host.process.send_signal(signal.SIGSTOP)
+
+    def plug(self, hosts):
+        self._change_blackholes("delete", hosts)
+
+    @staticmethod
+    def end_agents(hosts):
+        agents = [host.process for host in hosts if host.process is not None]
+        for agent in agents:
+            agent.kill()
+        for agent in agents:
+            agent.wait()
