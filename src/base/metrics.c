@@ -10,9 +10,9 @@
 
 #include "base/text/cstr.h"
 
-const char *const info_section_names[INFO_SECTIONS] = {"server", "clients", "dns",   "regions", "forward",
-                                                       "health", "hosts",   "store", "cluster", "services",
-                                                       "import", "export",  "http",  "notify",  "registry"};
+const char *const info_section_names[INFO_SECTIONS] = {"server", "clients", "dns",      "regions",  "forward", "health",
+                                                       "hosts",  "store",   "cluster",  "services", "import",  "export",
+                                                       "http",   "notify",  "registry", "tokens"};
 
 /* Returns the Prometheus type of a metric. */
 static const char *type_name(const struct metric *row)
@@ -130,7 +130,9 @@ void metrics_emit(struct metric_sink *sink, const struct metric_table *table, co
     sink->out = is_info ? &sink->sections[table->section] : sink->prometheus;
     if (is_info && sink->out->len == 0)
         buf_printf(sink->out, "# %c%s\r\n", toupper((unsigned char)title[0]), title + 1);
-    for (size_t i = 0; values != NULL && i < table->n_rows; i++) {
+    if (values == NULL || sink->is_skipped[table->section])
+        return;
+    for (size_t i = 0; i < table->n_rows; i++) {
         const struct metric *row = &table->rows[i];
         const void *member = (const char *)values + row->offset;
         bool is_absent = row->kind == METRIC_U64 && read_number(row, member) == METRIC_ABSENT;

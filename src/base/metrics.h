@@ -33,6 +33,7 @@ enum info_section {
     INFO_HTTP,
     INFO_NOTIFY,
     INFO_REGISTRY,
+    INFO_TOKENS,
     INFO_SECTIONS
 };
 extern const char *const info_section_names[INFO_SECTIONS];
@@ -78,10 +79,11 @@ struct metric_table {
 
 /* The destination of one collection. Set one of the first two members; errors are recorded in the buffers. */
 struct metric_sink {
-    struct buf *prometheus; /* receives text format 0.0.4 */
-    struct buf *sections;   /* INFO_SECTIONS buffers; that of a section without a table stays empty */
-    struct buf *out;        /* private: the current buffer */
-    const char *name;       /* private: the current field or metric */
+    struct buf *prometheus;         /* receives text format 0.0.4 */
+    struct buf *sections;           /* INFO_SECTIONS buffers; that of a section without a table stays empty */
+    bool is_skipped[INFO_SECTIONS]; /* These sections get only their title. */
+    struct buf *out;                /* private: the current buffer */
+    const char *name;               /* private: the current field or metric */
 };
 
 typedef void metrics_collect_fn(void *arg, struct metric_sink *sink);

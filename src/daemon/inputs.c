@@ -25,7 +25,7 @@
 #include "platform/sys/privileges.h"
 #include "platform/sys/secret.h"
 
-#define TOKEN_FILE_MAX (1024 * 1024)
+#define TOKEN_FILE_MAX (4 * 1024 * 1024)
 
 /* Reads the token file and the password. Leaves *out NULL if there is no access control. */
 static int load_tokens(struct config *c, struct access_tokens **out, struct err *e)

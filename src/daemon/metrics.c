@@ -157,6 +157,7 @@ void server_collect(void *server, struct metric_sink *sink)
     modules_collect(&s->modules, sink);
     publish_collect(s->publisher, clock_mono_ms(), sink);
     metrics_emit(sink, &registry_metrics, s->registry);
+    metrics_emit(sink, &token_metrics, s->registry);
     host_cache_collect(s->host_cache, sink);
     store_collect(s->store_vtable, s->store, s->registry_id, sink);
 }

@@ -7,7 +7,6 @@
 #include "nameserver/querylog/querylog.h"
 
 #define DEFAULT_COUNT 100 /* number of events returned if COUNT is omitted */
-#define ALERTS_LISTED 1000
 
 /* ── EVENTS ── */
 
@@ -98,7 +97,7 @@ enum command_outcome command_alerts(struct command_call *call)
     if (has_pattern && call->argv[2].len > SERVICE_NAME_MAX)
         return command_bad_arg(call, 2, "a service or a pattern");
     const char *pattern = has_pattern ? call->argv[2].text : "*";
-    render_alerts(resp_backend_init(&backend, &call->reply), NULL, &context, pattern, ALERTS_LISTED);
+    render_alerts(resp_backend_init(&backend, &call->reply), NULL, &context, pattern, SIZE_MAX);
     return COMMAND_REPLIED;
 }
 

@@ -11,8 +11,6 @@
 
 /* ── INFO ── */
 
-#define INFO_TEXT_MAX 65536
-
 /* Reports an unknown INFO section and lists the available ones, which depend on the configuration. */
 static void reply_unknown_section(struct command_call *call, const struct buf *sections)
 {
@@ -27,27 +25,27 @@ static void reply_unknown_section(struct command_call *call, const struct buf *s
                  list);
 }
 
-/* Returns true if the INFO request selects this section, by name or by selecting all. */
-static bool is_requested(const struct command_call *call, const char *section)
+/* Returns true if the INFO request selects this section. Every host polls the default sections, so they exclude the
+ * one that grows with the number of hosts. */
+static bool is_requested(const struct command_call *call, enum info_section section)
 {
-    if (call->argc == 1)
-        return true;
+    if (call->argc == 1 || command_is(&call->argv[1], "default"))
+        return section != INFO_TOKENS;
     const struct resp_arg *arg = &call->argv[1];
-    bool is_all = command_is(arg, "all") || command_is(arg, "default") || command_is(arg, "everything");
-    return is_all || command_is(arg, section);
+    return command_is(arg, "all") || command_is(arg, "everything") || command_is(arg, info_section_names[section]);
 }
 
 /* INFO [section]: collects the server's metrics, and replies with the requested sections as one text. */
 enum command_outcome command_info(struct command_call *call)
 {
-    struct buf text, sections[INFO_SECTIONS];
+    struct buf text = {0}, sections[INFO_SECTIONS] = {{0}};
+    struct metric_sink sink = {.sections = sections};
 
-    buf_init(&text, INFO_TEXT_MAX);
-    for (size_t i = 0; i < INFO_SECTIONS; i++)
-        buf_init(&sections[i], INFO_TEXT_MAX);
-    call->server->collect(call->server->daemon, &(struct metric_sink){.sections = sections});
+    for (enum info_section i = 0; i < INFO_SECTIONS; i++)
+        sink.is_skipped[i] = !is_requested(call, i);
+    call->server->collect(call->server->daemon, &sink);
     for (size_t i = 0; i < INFO_SECTIONS; i++) {
-        if (!is_requested(call, info_section_names[i]))
+        if (sink.is_skipped[i])
             continue;
         if (sections[i].len > 0)
             buf_printf(&text, "%s%s", text.len > 0 ? "\r\n" : "", buf_cstr(&sections[i]));

@@ -29,16 +29,10 @@
 #define POLL_TIMEOUTS     2    /* multiples of --timeout between polls of INFO */
 #define LOAD_POLL_MS      1000 /* the same time with --load */
 
-/* INFO fields that reveal changes for which WATCH sends no frame. */
-struct info_counters {
-    uint64_t services;
-    uint64_t quiet_changes;
-};
-
 struct export_watcher {
     struct export *x;
     struct client watch, read;
-    struct info_counters counters; /* values from the last INFO reply */
+    uint64_t quiet_changes; /* INFO's count of the changes for which WATCH sends no frame */
     struct backoff backoff;
     struct rule_loader loader; /* used only with --load */
     struct client_task upkeep; /* runs the loader during every wait */
@@ -56,16 +50,15 @@ struct export_watcher {
 
 static const char *const info_request[] = {"INFO", "registry"};
 
-/* Updates the counters from an INFO reply. Returns true if any has changed. */
-static bool update_counters(struct export_watcher *watcher, const char *text)
+/* Updates quiet_changes from an INFO reply. Returns true if it has changed. */
+static bool update_counter(struct export_watcher *watcher, const char *text)
 {
-    const struct info_counters previous = watcher->counters;
-    watcher->counters.services = server_info_number(text, "services");
-    watcher->counters.quiet_changes = server_info_number(text, "quiet_changes_total");
-    return memcmp(&previous, &watcher->counters, sizeof(previous)) != 0;
+    uint64_t previous = watcher->quiet_changes;
+    watcher->quiet_changes = server_info_number(text, "quiet_changes_total");
+    return watcher->quiet_changes != previous;
 }
 
-/* Gets the registry's revision from a reply to INFO, and updates the counters. Returns 0, the error in an error reply,
+/* Gets the registry's revision from a reply to INFO, and updates the counter. Returns 0, the error in an error reply,
  * or ERR_FORMAT if there is no revision. */
 static int parse_info(struct export_watcher *watcher, const struct reply *r, char revision[REVISION_TEXT_MAX],
                       struct err *e)
@@ -74,11 +67,11 @@ static int parse_info(struct export_watcher *watcher, const struct reply *r, cha
         return reply_to_error(r, e);
     if (r->type != REPLY_TEXT || !server_info_field(r->text, "revision", revision, REVISION_TEXT_MAX))
         return err_set(e, ERR_FORMAT, "invalid reply to INFO: missing revision; check that the server is rollcalld");
-    update_counters(watcher, r->text);
+    update_counter(watcher, r->text);
     return 0;
 }
 
-/* Sends INFO on the watch connection, copies the registry's revision to `out`, and updates the counters. */
+/* Sends INFO on the watch connection, copies the registry's revision to `out`, and updates the counter. */
 static int fetch_revision(struct export_watcher *watcher, char out[REVISION_TEXT_MAX], struct err *e)
 {
     struct reply r;
@@ -186,7 +179,7 @@ static void schedule_poll(struct export_watcher *watcher)
     watcher->is_polling = false;
 }
 
-/* Reads a frame of the watch connection. A change, or a reply to INFO with new counters, marks the file stale. Returns
+/* Reads a frame of the watch connection. A change, or a reply to INFO with a new count, marks the file stale. Returns
  * 0 or a connection error. */
 static int read_frame(struct export_watcher *watcher, struct err *e)
 {
@@ -196,7 +189,7 @@ static int read_frame(struct export_watcher *watcher, struct err *e)
         return rc;
     if (frame.type != REPLY_LIST) {
         const struct virtual_table *t = watcher->x->virtuals;
-        if (frame.type == REPLY_TEXT && update_counters(watcher, frame.text))
+        if (frame.type == REPLY_TEXT && update_counter(watcher, frame.text))
             mark_stale(watcher, NULL);
         if (t != NULL && clock_mono_ms() >= t->read_all_ms)
             mark_stale(watcher, NULL);

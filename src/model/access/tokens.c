@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "base/array.h"
+#include "base/hash.h"
 #include "base/minmax.h"
 #include "base/size.h"
 #include "base/text/ascii.h"
@@ -28,6 +29,7 @@ struct pattern {
 enum token_source { SOURCE_PASSWORD, SOURCE_FILE, SOURCE_STORE, SOURCE_ANONYMOUS };
 
 struct access_token {
+    struct map_node node; /* in the set's by_name */
     char name[TOKEN_NAME_MAX + 1];
     char hash[TOKEN_HASH_LEN + 1]; /* "" for the anonymous token */
     enum token_source source;
@@ -43,7 +45,8 @@ struct access_token {
 struct access_tokens {
     struct access_token *list; /* sorted by compare_tokens */
     size_t n, cap;
-    struct map usage; /* each struct token_usage; the only part that changes */
+    struct map by_name; /* Several tokens can have one name. */
+    struct map usage;   /* each struct token_usage; the only part that changes */
 };
 
 static const struct quota default_quota = {.storage_bytes = QUOTA_STORAGE_DEFAULT, .bytes_per_s = QUOTA_RATE_DEFAULT};
@@ -69,13 +72,6 @@ static int parse_error(const struct token_position *p, const char *reason, const
 static int nomem(const struct token_position *p)
 {
     return err_set_code(p->err, ERR_NOMEM);
-}
-
-static const char *empty_if_null(const char *text)
-{
-    if (text == NULL)
-        return "";
-    return text;
 }
 
 /* ── parsing a line ── */
@@ -172,7 +168,7 @@ static void token_fini(struct access_token *t)
 static int parse_words(const struct token_position *p, struct access_token *t, char *text)
 {
     t->quota = default_quota;
-    t->rights = calloc(1, strlen(empty_if_null(text)) + 1);
+    t->rights = calloc(1, strlen(cstr_or_empty(text)) + 1);
     if (t->rights == NULL)
         return nomem(p);
     char *end = t->rights;
@@ -284,7 +280,7 @@ static int add_line(const struct token_position *p, struct access_tokens *all, c
     for (size_t i = 0; i < all->n; i++)
         if (strcmp(all->list[i].hash, hash) == 0)
             return parse_error(p, "duplicate token, already used by", all->list[i].name);
-    const char *rights = empty_if_null(line);
+    const char *rights = cstr_or_empty(line);
     return add_token(p, all, token_of(name, hash, SOURCE_FILE), rights, strlen(rights));
 }
 
@@ -300,8 +296,8 @@ static int compare_tokens(const void *a, const void *b)
     return (int)x->source - (int)y->source;
 }
 
-/* Returns the first token with this hash, or NULL. */
-static const struct access_token *find(const struct access_tokens *t, const char *hash)
+/* Returns the index of the first token whose hash is not less than `hash`, or t->n. */
+static size_t lower_bound(const struct access_tokens *t, const char *hash)
 {
     size_t low = 0;
     size_t high = t->n;
@@ -312,12 +308,19 @@ static const struct access_token *find(const struct access_tokens *t, const char
         else
             high = middle;
     }
-    if (low == t->n || strcmp(t->list[low].hash, hash) != 0)
-        return NULL;
-    return &t->list[low];
+    return low;
 }
 
-/* Sorts a new set and stores it in *out, or frees it if `rc` is an error. Returns `rc`. */
+/* Returns the first token with this hash, or NULL. */
+static const struct access_token *find(const struct access_tokens *t, const char *hash)
+{
+    size_t i = lower_bound(t, hash);
+    if (i == t->n || strcmp(t->list[i].hash, hash) != 0)
+        return NULL;
+    return &t->list[i];
+}
+
+/* Indexes a new set and stores it in *out, or frees it if `rc` is an error. Returns `rc`. */
 static int finish_set(struct access_tokens *t, int rc, struct access_tokens **out)
 {
     if (rc != 0) {
@@ -326,6 +329,8 @@ static int finish_set(struct access_tokens *t, int rc, struct access_tokens **ou
     }
     if (t->n > 0)
         qsort(t->list, t->n, sizeof(*t->list), compare_tokens);
+    for (size_t i = 0; i < t->n; i++)
+        map_insert(&t->by_name, &t->list[i].node, hash_text(t->list[i].name, 0));
     *out = t;
     return 0;
 }
@@ -362,8 +367,8 @@ static int add_password(const struct token_position *p, struct access_tokens *t,
 int access_tokens_new(const struct access_sources *from, struct access_tokens **out, struct err *e)
 {
     const struct token_position p = {.label = "[access] anonymous", .line = 1, .err = e};
-    const char *password = empty_if_null(from->password);
-    const char *anonymous = empty_if_null(from->anonymous);
+    const char *password = cstr_or_empty(from->password);
+    const char *anonymous = cstr_or_empty(from->anonymous);
     *out = NULL;
     struct access_tokens *t = calloc(1, sizeof(*t));
     if (t == NULL)
@@ -430,6 +435,7 @@ void access_tokens_free(struct access_tokens *t)
         return;
     for (size_t i = 0; i < t->n; i++)
         token_fini(&t->list[i]);
+    map_fini(&t->by_name);
     usage_free_all(&t->usage);
     free(t->list);
     free(t);
@@ -481,8 +487,7 @@ bool access_quota(const struct access_tokens *t, const char *name, struct quota 
     if (t == NULL)
         return false;
     struct quota largest = {0};
-    for (size_t i = 0; i < t->n; i++) {
-        const struct access_token *token = &t->list[i];
+    MAP_FOR_EACH_HASH (const struct access_token, token, &t->by_name, node, hash_text(name, 0)) {
         if (strcmp(token->name, name) != 0)
             continue;
         if (token->is_admin)
@@ -584,10 +589,12 @@ static bool pattern_matches(const struct pattern *p, const char *folded)
     return strcmp(p->text, folded) == 0;
 }
 
-/* Returns whether a pattern of the token grants RIGHT_READ or RIGHT_WRITE to the service. */
+/* Returns whether the token grants RIGHT_READ or RIGHT_WRITE to the service. */
 static bool has_service_right(const struct access_token *t, enum access_right right, const char *service)
 {
     char folded[SERVICE_NAME_MAX + 1];
+    if (t->is_admin)
+        return true;
     if (service == NULL || strlen(service) > SERVICE_NAME_MAX)
         service = "*"; /* Only the pattern * matches it. */
     label_fold(service, folded);
@@ -617,7 +624,7 @@ bool access_allows(const struct access_client *c, enum access_right right, const
         return true;
     case RIGHT_READ:
     case RIGHT_WRITE:
-        return t->is_admin || has_service_right(t, right, service);
+        return has_service_right(t, right, service);
     case RIGHT_ADMIN:
         return t->is_admin;
     case RIGHT_OPERATOR:
@@ -637,15 +644,25 @@ bool access_may_write_some(const struct access_client *c)
 
 bool access_may_still_write(const struct access_tokens *t, const struct registrant *registrant, const char *service)
 {
-    for (size_t i = 0; t != NULL && i < t->n; i++) {
+    if (t == NULL)
+        return true;
+    if (registrant->credential == NULL) {
+        MAP_FOR_EACH_HASH (const struct access_token, token, &t->by_name, node, hash_text(registrant->name, 0)) {
+            if (token->always_had_credentials) /* The registrant had an earlier secret. */
+                continue;
+            if (registrant_is(registrant, token->name, token->hash) && has_service_right(token, RIGHT_WRITE, service))
+                return true;
+        }
+        return false;
+    }
+    for (size_t i = lower_bound(t, registrant->credential); i < t->n; i++) { /* It is a prefix of the hash. */
         const struct access_token *token = &t->list[i];
-        const struct access_client client = {.token = token};
-        if (registrant->credential == NULL && token->always_had_credentials) /* It was an earlier secret. */
-            continue;
-        if (registrant_is(registrant, token->name, token->hash) && access_allows(&client, RIGHT_WRITE, service))
+        if (!registrant_is(registrant, token->name, token->hash))
+            break;
+        if (has_service_right(token, RIGHT_WRITE, service))
             return true;
     }
-    return t == NULL;
+    return false;
 }
 
 const char *access_author(const struct access_client *c, const char *given, char out[AUTHOR_SIZE])

@@ -96,6 +96,10 @@ static const struct metric rows[] = {
     {"protections_total", NULL, "Always 0. It remains for programs that read it.", .emit = emit_zero},
     {"quiet_changes_total", NULL, "Changes that WATCH omits: options, zones, resolved addresses.",
      AT(counts.quiet_changes)},
+};
+const struct metric_table registry_metrics = METRIC_TABLE(INFO_REGISTRY, rows);
+
+static const struct metric token_rows[] = {
     {"token<n>", "rollcall_token_stored_bytes",
      "Estimated memory of a token's instances, and in INFO its quotas and refusals.", .emit = emit_usage},
     {NULL, "rollcall_token_written_bytes_total", "Bytes that count towards a token's write rate, at all nodes.",
@@ -105,4 +109,4 @@ static const struct metric rows[] = {
     {NULL, "rollcall_quota_refusals_total", "Requests that this server refused, by token and quota.",
      .emit = emit_refusals},
 };
-const struct metric_table registry_metrics = METRIC_TABLE(INFO_REGISTRY, rows);
+const struct metric_table token_metrics = METRIC_TABLE(INFO_TOKENS, token_rows);

@@ -313,6 +313,6 @@ struct registry_counts {
 void registry_count_quiet_change(struct registry *r); /* For a change of the static names. */
 void registry_counts(const struct registry *r, struct registry_counts *out);
 
-extern const struct metric_table registry_metrics; /* Pass a struct registry as the values to metrics_emit. */
+extern const struct metric_table registry_metrics, token_metrics; /* Their values are a struct registry. */
 
 #endif

@@ -22,8 +22,8 @@
 
 struct protocol_server;
 
-#define PROTOCOL_REQUEST_MAX (256 * 1024)      /* bytes; enough to restore the largest instance from a backup */
-#define PROTOCOL_REPLY_MAX   (8 * 1024 * 1024) /* bytes; a larger reply that is not streamed is replaced by -LIMIT */
+#define PROTOCOL_REQUEST_MAX (256 * 1024)       /* bytes; enough to restore the largest instance from a backup */
+#define PROTOCOL_REPLY_MAX   (32 * 1024 * 1024) /* bytes; a larger reply that is not streamed becomes -LIMIT */
 
 /* Creates a server without listeners, and registers it with the core as a receiver of replies. Borrows `tasks` and
  * the objects in `deps`. Configure the server before adding listeners. Returns 0 or ERR_NOMEM. */

@@ -24,7 +24,7 @@ static void replace_oversized_reply(struct conn *c, struct buf *out, size_t mark
     out->len = mark;
     out->failed = false;
     out->limit += ERROR_ROOM; /* The error must fit even if earlier replies fill the buffer. */
-    resp_error(&w, err_prefix(ERR_LIMIT), "the reply exceeds the output buffer limit of 8 MiB");
+    resp_error(&w, err_prefix(ERR_LIMIT), "the reply exceeds the output buffer limit of 32 MiB");
     out->limit -= ERROR_ROOM;
 }
 

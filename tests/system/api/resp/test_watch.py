@@ -118,13 +118,13 @@ def test_resuming_beyond_the_history_and_after_a_restart_gives_a_snapshot(server
 
 
 @pytest.mark.extended
-def test_large_snapshot_while_the_registry_changes(server):
-    """The snapshot exceeds the reply limit of 8 MiB. The watcher's final state must match the registry."""
+@pytest.mark.parametrize("n", [32000, pytest.param(128000, marks=pytest.mark.soak)])
+def test_large_snapshot_while_the_registry_changes(server, n):
+    """The larger snapshot exceeds the reply limit of 32 MiB. The watcher's final state must match the registry."""
     s = server(options={"registry.history": 100000})
-    n = 32000
     p = s.redis().pipeline(transaction=False)
     for i in range(n):
-        p.execute_command("REGISTER", f"svc{i % 50:059}", "10.0.0.1", 1000 + i, "ID", f"i{i:062}", "TTL", "1h")
+        p.execute_command("REGISTER", f"svc{i % 50:059}", "10.0.0.1", 1 + i // 50, "ID", f"i{i:062}", "TTL", "1h")
     p.execute()
     state = {}
     with connect(s, receive_buffer=4096) as c:

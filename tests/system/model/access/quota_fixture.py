@@ -25,7 +25,7 @@ def until_refused(request, limit):
 def usage(s, token):
     """Returns the numbers in the token's line of INFO, or {} if it has none."""
     with connect(s, "admin") as c:
-        lines = c.call("INFO", "registry").splitlines()
+        lines = c.call("INFO", "tokens").splitlines()
     for line in lines:
         _, found, numbers = line.partition(f":name={token},")
         if found:

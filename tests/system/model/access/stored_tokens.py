@@ -14,10 +14,10 @@ def as_root(s, *args, **kw):
 
 
 class Admin:
-    """Creates the first token of a server."""
+    """Creates the first token of a server, unless it is given the secret of one."""
 
-    def __init__(self, s, directory):
-        self.secret = as_root(s, "create", "boss", "admin", "--yes").stdout.strip()
+    def __init__(self, s, directory, secret=None):
+        self.secret = secret or as_root(s, "create", "boss", "admin", "--yes").stdout.strip()
         self.path = private_file(directory / "boss.token", self.secret)
 
     def cli(self, s, *args, **kw):

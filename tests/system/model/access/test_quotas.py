@@ -127,7 +127,7 @@ def test_usage_survives_a_restart_and_a_reload_raises_the_quota(server, tmp_path
     stored = usage(s, "writer")["stored_bytes"]
     s.restart()
     admin = private_file(tmp_path / "admin", secret("admin"))
-    assert f"stored_bytes={stored}," in s.cli("--token-file", admin, "status", "registry").stdout
+    assert f"stored_bytes={stored}," in s.cli("--token-file", admin, "status", "tokens").stdout
     with connect(s, "writer") as c:
         assert isinstance(c.call("REGISTER", "payroll", "10.0.0.2", 80, *LARGE), Error)
         token_file(tmp_path, writer="write=payroll storage_quota=1m")

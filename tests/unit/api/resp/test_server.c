@@ -110,7 +110,7 @@ static void reply_over_the_limit_is_replaced_by_an_error(void **state)
 {
     struct fixture *f = *state;
     memset(f->version, 'x', sizeof(f->version) - 1);
-    assert_replies(f, "HELLO\nPING\n", "-LIMIT the reply exceeds the output buffer limit of 8 MiB\r\n+PONG\r\n");
+    assert_replies(f, "HELLO\nPING\n", "-LIMIT the reply exceeds the output buffer limit of 32 MiB\r\n+PONG\r\n");
 }
 
 int main(void)
