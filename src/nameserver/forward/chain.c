@@ -23,7 +23,7 @@ bool forward_is_apex_ds(const struct forward *f, const struct forward_query *q)
 /* Returns true if `name` is in the subdomain of a cluster or a live domain, to which `route` does not lead. */
 static bool is_in_other_cluster(const struct forward *f, const struct forward_route *route, const struct dns_name *name)
 {
-    if (!f->has_clusters && !f->has_live_routes)
+    if (!f->has_clusters && f->live_route == NULL)
         return false;
     const struct forward_route *other = forward_route_find(&f->options.table, name->wire, name->len);
     if (other == NULL || other == route)

@@ -584,10 +584,13 @@ void forward_configure(struct forward *f, const struct forward_options *options,
     MAP_FOR_EACH (struct forward_inflight, inflight, &f->inflight, node)
         forward_attempts_close(f, inflight);
     memcpy(&f->options, options, sizeof(*options));
-    f->has_clusters = f->has_live_routes = false;
+    f->has_clusters = false;
+    f->live_route = NULL;
     for (size_t i = 0; i < options->table.n_routes; i++) {
-        f->has_clusters |= options->table.routes[i].is_cluster;
-        f->has_live_routes |= options->table.routes[i].is_live;
+        const struct forward_route *route = &f->options.table.routes[i];
+        f->has_clusters |= route->is_cluster;
+        if (route->is_live && f->live_route == NULL)
+            f->live_route = route;
     }
     for (uint32_t i = 0; i < f->n_ever_used; i++) /* The route numbers of the clusters may have changed. */
         f->failovers[i].is_outdated = true;

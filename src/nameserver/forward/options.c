@@ -229,9 +229,10 @@ static const struct option options[] = {
              "DNSSEC signatures. If empty, names are not rewritten. Not allowed in the unnamed [forward] section."},
     {"forward", "live", &option_yesno, AT(is_live), .value = "no",
      .help = "Whether every query for a [forward DOMAIN] section is forwarded, so that the upstreams decide each "
-             "response. With serve_stale, the latest response is served with a TTL of 1s while no upstream responds. "
-             "Reverse names then go to the default upstreams too. If the default upstreams come from a file, those of "
-             "the section follow them as spares, wherever the file lists them. The command rollcall resolver uses this "
+             "response. While none responds, the latest response is served with a TTL of 1s, for a day or for "
+             "serve_stale. The first such section also names the instances at private addresses that the default "
+             "upstreams do not name. If those come from a file, and the host has no name server, the upstreams of "
+             "these sections replace them. The command rollcall resolver uses this "
              "option for the servers' domains. Not allowed in the unnamed [forward] section."},
     {"forward", "allow", &option_clients, AT(allow), .value = "local", .sample = "local, 10.0.0.0/8",
      .help =
@@ -252,7 +253,7 @@ static const struct option options[] = {
              "0 disables the cache."},
     {"forward", "serve_stale", &option_duration, AT(serve_stale_ms), .value = "0", .max = 7 * DAY, .sample = "1d",
      .help = "Time after its expiry for which a cached response may still be served, marked as stale, if no upstream "
-             "responds. 0 disables stale responses."},
+             "responds. 0 disables stale responses, except in a section with live."},
 };
 
 const struct config_section forward_section = {

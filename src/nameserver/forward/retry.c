@@ -19,6 +19,7 @@
 #include "nameserver/forward/chain.h"
 #include "nameserver/forward/delegation.h"
 #include "nameserver/forward/inflight.h"
+#include "nameserver/forward/instance_ptr.h"
 #include "nameserver/forward/loop.h"
 #include "nameserver/forward/share.h"
 #include "nameserver/forward/upstream.h"
@@ -636,6 +637,7 @@ void forward_receive(struct forward *f, uint32_t sock, uint8_t *packet, size_t l
         dns_set_flags(packet, DNS_RA);
         packet = rewrite_response(f, inflight, packet, &len);
     }
+    forward_ptr_convert_refusal(f, inflight, packet);
     bool is_error = forward_is_server_error(dns_rcode(packet));
     forward_server_responded(f, attempt, is_error ? dns_rcode(packet) : 0, now_ms);
     attempt_close(f, attempt, true);

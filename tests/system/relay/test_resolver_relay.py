@@ -109,6 +109,20 @@ def test_service_names_go_only_to_the_servers(relay):
     assert relay.rcode(WEB) == "SERVFAIL" and relay.query_records(EXTERNAL) == [OWN[0]]
 
 
+@both_transports
+def test_rejection_stays_a_rejection(relay, tcp):
+    for rcode in "NXDOMAIN", "REFUSED", "SERVFAIL":
+        for address in OWN:
+            relay.upstreams[address].handler = failed(rcode)
+        assert relay.rcode(EXTERNAL, tcp=tcp) == rcode
+    assert not any(relay.upstreams[address].queries for address in SERVERS)
+
+
+def test_servers_serve_a_host_without_name_servers(relay, tmp_path):
+    (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.80\n")
+    assert relay.query_records(EXTERNAL) == [SERVERS[0]]
+
+
 def test_slow_name_resolves(relay):
     """A later name server may not know the name."""
     relay.upstreams[OWN[0]].handler = lambda query: time.sleep(1.3) or found(query, OWN[0])

@@ -16,8 +16,8 @@ struct upstream_sources { /* The caller zeroes it, and sets the first three memb
     bool is_read_only; /* Neither save the memory nor log changes. */
 
     struct defaults_choice choice;
-    struct search_list search; /* Of the file; empty unless the choice has a fallback. */
-    struct server_list spares; /* The upstreams of the live sections. They are never part of the choice. */
+    struct search_list search;       /* Of the file; empty unless the choice has a fallback. */
+    struct server_list live_servers; /* The upstreams of the live sections. */
 
     /* The remaining members are private. */
     const char *path;        /* Of the resolv.conf file, or NULL. */

@@ -7,12 +7,13 @@ import subprocess
 from pathlib import Path
 
 import dns.edns
+import dns.rcode
 import pytest
 
 from dns_client import extended_error
 from lan import Lan
 from tools import Tool
-from upstream import Upstream, drop, found
+from upstream import Upstream, drop, failed, found
 from waiting import wait_until
 
 HOME, VPN, CAFE, LOCAL_VPN = "10.0.0.53", "10.8.0.53", "10.1.0.53", "127.0.0.2"
@@ -317,13 +318,15 @@ def test_records_of_networkmanager_outrank_marked_name_servers(laptop):
     assert not [address for address in LOCAL_RESOLVER if address in s.redis_cli("INFO", "forward")]
 
 
-def test_local_resolver_prefers_the_server_of_its_host(laptop, server):
-    """That server may have zones and routes that the host's own name servers lack."""
+def test_local_resolver_asks_only_the_listed_name_server(laptop, server):
+    """Neither the host's rollcall server nor the name server of DHCP may undo a rejection."""
+    laptop.host.write("run/NetworkManager/no-stub-resolv.conf", name_servers(CAFE))
     enable_resolver(laptop, HOME)
     config = f"[dns]\ndomain = local.invalid\n[forward service.local]\nupstreams = {VPN}, {THIS}\nlive = yes\n"
     with Upstream(lambda query: found(query, WIKI), THIS, 53):
         local = server(dev=False, config=config, dns=f"{LOCAL_RESOLVER[0]}:53", through=laptop.host.wrapper)
-        assert local.query_records("wiki.corp.example") == [WIKI]
-    assert local.query_records("www.example.com") == [HOME]
+        assert local.query_records("www.example.com") == [HOME]
+        laptop.upstreams[HOME].handler = failed("SERVFAIL")
+        assert local.query("bogus.example.com").rcode() == dns.rcode.SERVFAIL
     enable_resolver(laptop, CAFE)
     wait_until(lambda: local.query_records("www.example.com") == [CAFE])

@@ -255,7 +255,7 @@ static void changed_options_flush_the_cache(void **state)
 /* Sets up the upstream a for all names but those of a live domain, which has b, c and d. */
 static void setup_live(const char *domain)
 {
-    setup(1 << 20, 3600000);
+    setup(1 << 20, 0);
     upstreams_route(&u, domain, "bcd")->is_live = true;
     upstreams_configure(&u);
     for (size_t i = 1; i <= 3; i++)
@@ -307,22 +307,18 @@ static void live_entry_serves_clients_with_and_without_edns(void **state)
     assert_int_equal(wire_get16(u.response + DNS_ARCOUNT_AT), 0);
 }
 
-static void only_reverse_names_leave_a_dead_live_route(void **state)
+static void only_a_live_route_is_stale_by_default(void **state)
 {
-    const char *domains[] = {"in-addr.arpa", "sd"};
-    const char *names[] = {"1.2.0.198.in-addr.arpa", "web.sd"};
-    const int rcodes[] = {DNS_NOERROR, DNS_SERVFAIL};
-    for (size_t i = 0; i < 2; i++) {
-        if (i > 0)
-            upstreams_fini(&u);
-        setup_live(domains[i]);
-        set_live_upstreams_dead(true);
-        for (int k = 0; k < 2; k++) {
-            send_query(names[i], 0);
-            upstreams_run(&u, 6000);
-        }
-        assert_int_equal(dns_rcode(u.response), rcodes[i]);
-    }
+    setup_live("sd");
+    u.servers[0].ttl_s = 1;
+    upstreams_resolve(&u, "web.sd A", 100);
+    upstreams_resolve(&u, "www.example A", 2000);
+    u.servers[0].is_unresponsive = true;
+    set_live_upstreams_dead(true);
+    upstreams_resolve(&u, "www.example A", 5000);
+    assert_int_equal(dns_rcode(u.response), DNS_SERVFAIL);
+    upstreams_resolve(&u, "web.sd A", 700);
+    assert_int_equal(dns_answer_count(u.response), 1);
 }
 
 static void live_entry_serves_clients_with_and_without_ad(void **state)
@@ -369,7 +365,7 @@ int main(void)
         TEST(stale_data_is_served_on_timeout),
         TEST(live_route_uses_the_cache_only_in_an_outage),
         TEST(live_entry_serves_clients_with_and_without_edns),
-        TEST(only_reverse_names_leave_a_dead_live_route),
+        TEST(only_a_live_route_is_stale_by_default),
         TEST(oversized_cached_response_is_truncated),
         TEST(changed_options_flush_the_cache),
         TEST(live_entry_serves_clients_with_and_without_ad),

@@ -674,6 +674,67 @@ static void parent_that_sends_the_ds_query_back_does_not_wait_for_itself(void **
     upstreams_expect_response(&u, OWN_DENIAL);
 }
 
+/* ── the reverse names of instances, on a local resolver ── */
+
+#define SITE_DENIAL "NXDOMAIN rd ra | | arpa SOA"
+
+/* The server b has an instance at an address that the upstream a does not name. */
+static void setup_instance(void)
+{
+    setup();
+    upstreams_route(&u, "sd", "b")->is_live = true;
+    upstreams_configure(&u);
+    upstreams_script(&u, 'a', REVERSE " PTR", "NXDOMAIN | | arpa SOA");
+    upstreams_script(&u, 'b', REVERSE " PTR", "NOERROR | " REVERSE " PTR one.web.sd");
+}
+
+static void instance_keeps_its_reverse_name_in_an_outage(void **state)
+{
+    setup_instance();
+    upstreams_resolve(&u, REVERSE " PTR", 100);
+    upstreams_expect_response(&u, "NOERROR rd ra | " REVERSE " PTR one.web.sd");
+    u.servers[1].is_unresponsive = true;
+    for (int i = 0; i < 3; i++) {
+        upstreams_resolve(&u, REVERSE " PTR", 350);
+        upstreams_expect_response(&u, "NOERROR rd ra | " REVERSE " 1 PTR one.web.sd");
+        upstreams_run(&u, 10000);
+    }
+}
+
+static void dead_servers_delay_only_the_first_denial(void **state)
+{
+    setup_instance();
+    u.servers[1].is_unresponsive = true;
+    upstreams_resolve(&u, REVERSE " PTR", 350);
+    upstreams_expect_response(&u, SITE_DENIAL);
+    upstreams_run(&u, 100000);
+    upstreams_resolve(&u, REVERSE " PTR", 50);
+    assert_memory_equal(upstreams_response_text(&u), "NXDOMAIN", 8);
+    u.servers[1].is_unresponsive = false;
+    upstreams_run(&u, 2000);
+    upstreams_resolve(&u, REVERSE " PTR", 100);
+    upstreams_expect_response(&u, "NOERROR rd ra | " REVERSE " PTR one.web.sd");
+}
+
+static void denial_on_a_reverse_route_is_final(void **state)
+{
+    setup_instance();
+    upstreams_route(&u, "10.in-addr.arpa", "a");
+    upstreams_resolve(&u, REVERSE " PTR", 100);
+    upstreams_expect_response(&u, SITE_DENIAL);
+}
+
+static void denial_survives_the_removal_of_the_live_route(void **state)
+{
+    setup_instance();
+    u.servers[1].is_unresponsive = true;
+    upstreams_resolve(&u, REVERSE " PTR", 100);
+    u.o.table.n_routes = 1;
+    upstreams_configure(&u);
+    upstreams_run(&u, 300);
+    upstreams_expect_response(&u, SITE_DENIAL);
+}
+
 #define TEST(f) cmocka_unit_test_teardown(f, teardown)
 
 int main(void)
@@ -725,6 +786,10 @@ int main(void)
         TEST(parent_is_asked_only_for_ds_at_the_apex),
         TEST(parent_has_half_of_the_timeout),
         TEST(parent_that_sends_the_ds_query_back_does_not_wait_for_itself),
+        TEST(instance_keeps_its_reverse_name_in_an_outage),
+        TEST(dead_servers_delay_only_the_first_denial),
+        TEST(denial_on_a_reverse_route_is_final),
+        TEST(denial_survives_the_removal_of_the_live_route),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

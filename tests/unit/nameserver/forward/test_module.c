@@ -253,7 +253,9 @@ static void default_upstreams_are_ordered_if_they_may_know_different_names(void 
     expect_routes(". ordered 1 8; corp. 3");
     strcpy(file("/other"), "P");
     configure("upstreams = /other, 8.8.8.8");
-    expect_routes(". 32 8");
+    expect_routes(". ordered 32 8");
+    configure("upstreams = 8.8.4.4, 8.8.8.8");
+    expect_routes(". 4 8");
 }
 
 static void this_server_is_never_an_upstream(void **state)
@@ -367,7 +369,7 @@ static void records_are_followed_only_for_the_system_file(void **state)
     assert_string_equal(upstream_sources_origin(&t.module.sources), "/record");
     strcpy(file("/other"), "9");
     configure("upstreams = /other");
-    expect_routes(".");
+    expect_routes(". ordered");
 }
 
 /* Moves the host from the network of server 1 to that of server 5, which is listed for a while. */
@@ -673,23 +675,39 @@ static void nothing_fails_without_default_upstreams(void **state)
 
 #define LIVE_SECTION "[forward sd]\nlive = yes\nupstreams = 192.0.2.2, 192.0.2.5, /other, dns.example\n"
 
-static void addresses_of_a_live_section_are_spares_for_the_default_route(void **state)
+static void live_servers_get_no_other_names(void **state)
 {
+    strcpy(file("/etc/resolv.conf"), "1");
     configure("[forward corp]\nupstreams = 192.0.2.4\n" LIVE_SECTION);
     const struct forward_table *table = &t.module.options.table;
     assert_false(table->routes[1].is_live);
     assert_true(table->routes[2].is_live);
-    expect_routes(". ordered 1 2 5; corp. 4; sd. 2 5 3");
-    configure("");
-    expect_routes(". ordered 1 2");
+    expect_routes(". ordered 1; corp. 4; sd. 2 5 3");
 }
 
-/* A spare may forward to this server, so it must not precede the host's own upstreams. */
-static void spare_in_the_system_file_comes_last(void **state)
+static void live_server_in_the_system_file_keeps_its_place(void **state)
 {
     strcpy(file("/etc/resolv.conf"), "21");
     configure(LIVE_SECTION);
-    expect_routes(". ordered 1 2 5; sd. 2 5 3");
+    expect_routes(". ordered 2 1; sd. 2 5 3");
+}
+
+static void live_servers_serve_a_host_without_name_servers(void **state)
+{
+    strcpy(file("/etc/resolv.conf"), "");
+    configure(LIVE_SECTION);
+    expect_routes(". ordered 2 5; sd. 2 5 3");
+}
+
+#define REVERSE_SECTION "[forward in-addr.arpa]\nlive = yes\nupstreams = 192.0.2.5\n"
+
+static void resolver_file_of_1_2_changes_no_other_name(void **state)
+{
+    configure("serve_stale = 1d\n" REVERSE_SECTION LIVE_SECTION);
+    expect_routes(". ordered 1 2; sd. 2 5 3");
+    assert_int_equal(t.module.options.stale_ms, 0);
+    configure(REVERSE_SECTION);
+    expect_routes(". ordered 1 2; in-addr.arpa. 5");
 }
 
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -723,8 +741,10 @@ int main(void)
                                         teardown_workers),
         cmocka_unit_test_setup_teardown(loop_is_saved_as_a_switch, setup_workers, teardown_workers),
         TEST(nothing_fails_without_default_upstreams),
-        TEST(addresses_of_a_live_section_are_spares_for_the_default_route),
-        TEST(spare_in_the_system_file_comes_last),
+        TEST(live_servers_get_no_other_names),
+        TEST(live_server_in_the_system_file_keeps_its_place),
+        TEST(live_servers_serve_a_host_without_name_servers),
+        TEST(resolver_file_of_1_2_changes_no_other_name),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
