@@ -1,0 +1,84 @@
+"""The server's package does not enable a server that would take the DNS port from another program."""
+
+import contextlib
+import socket
+from pathlib import Path
+
+import pytest
+
+import hosts
+from source_tree import source_path
+from systemd_host import SystemdHost
+from waiting import wait_until
+
+pytestmark = pytest.mark.third_party
+
+CONFIG = "/etc/rollcall/rollcalld.conf"
+OTHER_PORT = "[dns]\nlisten = 127.0.0.1:5300\n[http]\nlisten = 127.0.0.1:8500\n"
+
+# The essence of what debhelper inserts.
+DEBHELPER = """
+systemd-sysusers /root/rollcall.sysusers
+if deb-systemd-helper --quiet was-enabled rollcalld.service; then deb-systemd-helper enable rollcalld.service; fi
+systemctl daemon-reload
+deb-systemd-invoke start rollcalld.service || true
+"""
+
+
+@pytest.fixture
+def host(tmp_path):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    with contextlib.closing(hosts.Hosts(1)) as lan, SystemdHost(lan[0], tmp_path) as host, lan[0]:
+        script = Path(source_path("contrib/debian/rollcall-server.postinst")).read_text()
+        host.path("/root/postinst").write_text(script.replace("#DEBHELPER#", DEBHELPER))
+        users = Path(source_path("contrib/systemd/rollcall.sysusers")).read_text()
+        host.path("/root/rollcall.sysusers").write_text(users)
+        host.path(CONFIG).write_text("")
+        host.run("rm -rf /usr/sbin/policy-rc.d /var/lib/systemd/deb-systemd-helper-enabled")
+        host.run(f"[ {host.etc} = /etc/rollcall ] || ln -s {CONFIG} {host.etc}")
+        yield host
+
+
+def configure(host, old_version=""):
+    return host.run(f"DPKG_MAINTSCRIPT_PACKAGE=rollcall-server sh /root/postinst configure '{old_version}' 2>&1")
+
+
+def unit_state(host):
+    return [host.attempt(f"systemctl {verb} rollcalld").stdout.strip() for verb in ("is-enabled", "is-active")]
+
+
+def name_server(address):
+    s = socket.socket(type=socket.SOCK_DGRAM)
+    s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    s.bind((address, 53))
+    return s
+
+
+def test_server_stays_disabled_until_the_operator_enables_it(host):
+    with name_server("0.0.0.0"):
+        message = configure(host)
+        assert "listens on 127.0.0.1:53" in message and unit_state(host) == ["disabled", "inactive"]
+        configure(host, "1.2.0")
+        assert unit_state(host) == ["disabled", "inactive"]
+        host.path(CONFIG).write_text(OTHER_PORT)
+        host.run(message.split("Then run: ")[1])
+        configure(host, "1.2.0")
+        assert unit_state(host) == ["enabled", "active"]
+
+
+def test_upgrade_never_disables_the_server(host):
+    with name_server("127.0.0.53"):
+        configure(host)
+    assert unit_state(host) == ["enabled", "active"]
+    host.run("systemctl stop rollcalld")
+    with name_server("127.0.0.1"):
+        configure(host, "1.2.0")
+    assert unit_state(host)[0] == "enabled"
+
+
+def test_only_the_configured_dns_port_counts(host):
+    host.path(CONFIG).write_text(OTHER_PORT)
+    with name_server("0.0.0.0"), socket.create_server(("127.0.0.1", 8500)):
+        assert "is disabled" not in configure(host)
+    wait_until(lambda: unit_state(host) == ["enabled", "active"])
