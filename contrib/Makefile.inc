@@ -32,6 +32,8 @@ setup_parts = \
 	$(srcdir)/src/cli/setup/etcd.sh \
 	$(srcdir)/src/cli/setup/services.sh \
 	$(srcdir)/src/cli/setup/local_resolver.sh \
+	$(srcdir)/src/cli/setup/resolved.sh \
+	$(srcdir)/src/cli/setup/resolver_checks.sh \
 	$(srcdir)/src/cli/setup/resolver.sh \
 	$(srcdir)/src/cli/setup/standalone.sh \
 	$(srcdir)/src/cli/setup/init.sh \

@@ -12,7 +12,7 @@ packages_core="libcmocka-dev python3 python3-pytest python3-pytest-xdist python3
     python3-aiosmtpd python3-consul python3-jsonschema python3-yaml openapi-specification curl bind9-dnsutils
     knot-dnsutils ldnsutils redis-tools netcat-openbsd ca-certificates openssl mandoc procps iproute2 fstrm-bin"
 # The other tests. Node.js from other repositories includes npm and conflicts with Debian's npm package.
-packages_test="python3-etcd3 python3-gunicorn valgrind systemd chromium chromium-driver openssh-client postgresql-client
+packages_test="python3-etcd3 python3-gunicorn valgrind systemd dbus chromium chromium-driver openssh-client postgresql-client
     default-jdk-headless mold musl-tools git jq $(command -v npm >/dev/null || echo nodejs npm)"
 # tests/tree/lint, on Debian 12 only
 packages_lint="clang-format-14 flake8 shellcheck"
@@ -30,7 +30,8 @@ packages_resolvers="bind9 dnsmasq-base pdns-recursor knot-resolver dns-root-data
     libnss-mdns avahi-daemon"
 # Third-party programs used by the tests. They are unpacked because installing most of them starts servers.
 packages_unpacked="bind9-utils $packages_etcd haproxy nginx prometheus unbound nscd knot nsd $packages_resolvers
-    postgresql patroni python3-etcd nats-server nftables conntrack zsh zsh-common mariadb-server-core isc-dhcp-client"
+    postgresql patroni python3-etcd nats-server nftables conntrack zsh zsh-common mariadb-server-core isc-dhcp-client
+    dhcpcd-base iptables"
 # promtool is a separate package since Debian 13.
 grep -qsx VERSION_CODENAME=bookworm /etc/os-release || packages_unpacked="$packages_unpacked promtool"
 # This conflicts with systemd-resolved, which has a program of the same name, so it is unpacked separately and later.

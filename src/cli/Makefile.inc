@@ -47,6 +47,7 @@ libcli_a_SOURCES = \
 	src/cli/doctor/host.c \
 	src/cli/doctor/host_files.c \
 	src/cli/doctor/host_files.h \
+	src/cli/doctor/local_resolver.c \
 	src/cli/doctor/lookup.c \
 	src/cli/doctor/ports.c \
 	src/cli/doctor/search.c \

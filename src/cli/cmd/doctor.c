@@ -26,14 +26,23 @@ static const struct {
     void (*run)(struct doctor *d);
     bool needs_server; /* skip the check if the server's DNS address is unknown */
 } checks[] = {
-    {"server", doctor_server, false},        {"etcd", doctor_etcd, false},
-    {"consul", doctor_consul, false},        {"dns", doctor_dns, true},
-    {"nsswitch", doctor_nsswitch, false},    {"hosts", doctor_hosts, false},
-    {"resolv.conf", doctor_resolv, true},    {"nscd", doctor_nscd, false},
-    {"forwarding", doctor_forwarding, true}, {"search", doctor_search, true},
-    {"containers", doctor_containers, true}, {"lookup", doctor_lookup, true},
-    {"ports", doctor_ports, true},           {"balance", doctor_balance, true},
-    {"virtual", doctor_virtual, false},      {"services", doctor_services, false},
+    {"server", doctor_server, false},
+    {"etcd", doctor_etcd, false},
+    {"consul", doctor_consul, false},
+    {"dns", doctor_dns, true},
+    {"nsswitch", doctor_nsswitch, false},
+    {"hosts", doctor_hosts, false},
+    {"resolver", doctor_local_resolver, false},
+    {"resolv.conf", doctor_resolv, true},
+    {"nscd", doctor_nscd, false},
+    {"forwarding", doctor_forwarding, true},
+    {"search", doctor_search, true},
+    {"containers", doctor_containers, true},
+    {"lookup", doctor_lookup, true},
+    {"ports", doctor_ports, true},
+    {"balance", doctor_balance, true},
+    {"virtual", doctor_virtual, false},
+    {"services", doctor_services, false},
 };
 
 /* On a terminal, shows the name of the running check until its first finding overwrites it. */

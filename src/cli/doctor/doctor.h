@@ -68,7 +68,7 @@ struct doctor {
 void doctor_advise(struct doctor *d, const char *snippet);
 /* Gets the path of the server's configuration file or, if it has none, the path at which to create one. */
 void doctor_config_path(struct doctor *d, char out[PATH_MAX]);
-/* Starts advice to edit the server's configuration file. `action` applies the change: "reload" or "restart". */
+/* Starts advice to edit the server's configuration file. `action` is a verb of systemctl, such as "reload". */
 void doctor_advise_config(struct doctor *d, const char *action);
 /* Advises adding a DNS listener on port 53 of `address`. */
 void doctor_advise_listen(struct doctor *d, const char *address);
@@ -136,6 +136,8 @@ void doctor_server(struct doctor *d);
 /* Reports whether the server responds over UDP and TCP, also to large packets. If it does not resolve the service
  * domain at all, clears d->address, so that the checks that need it are skipped. */
 void doctor_dns(struct doctor *d);
+/* Checks the set-up of `rollcall resolver enable`, if the host has one. */
+void doctor_local_resolver(struct doctor *d);
 void doctor_consul(struct doctor *d);     /* warns of a stalled import, and of hosts that contend for an ID */
 void doctor_services(struct doctor *d);   /* says why services fail their checks, and how URLs must spell them */
 void doctor_etcd(struct doctor *d);       /* reports the etcd status seen by the server */

@@ -162,25 +162,11 @@ static void check_options(struct doctor *d)
                   d->resolv.ndots);
 }
 
-/* Checks the set-up of `rollcall resolver enable`, if the host has one. */
-static void check_local_resolver(struct doctor *d)
-{
-    char text[DOCTOR_FILE_MAX];
-    if (!doctor_read(d, RESOLVER_ADDRESSES, text))
-        return;
-    text[strcspn(text, " \n")] = '\0';
-    if (doctor_is_rollcalld(d, text))
-        return;
-    buf_puts(&d->advice, "See `journalctl -u rollcall-resolver`, and run `sudo rollcall resolver enable` again.\n");
-    doctor_report(d, DOCTOR_WARNING, "the local resolver does not respond on %s, so lookups are slow or fail", text);
-}
-
 void doctor_resolv(struct doctor *d)
 {
     const struct resolv_conf *r = &d->resolv;
     struct err cause = {.code = 0};
     size_t n_working = 0;
-    check_local_resolver(d);
     if (r->invalid[0] != '\0') {
         advise_for(d, "", &cause);
         doctor_report(d, DOCTOR_ERROR, "invalid `nameserver %s` is ignored: expected an IP address without a port",

@@ -273,7 +273,7 @@ static void check_port(struct doctor *d)
     if (doctor_query(d, (struct dns_query){.address = "127.0.0.1", .name = ".", .type = DNS_NS}, &r, NULL) != 0)
         return;
     dns_response_fini(&r);
-    doctor_advise_config(d, "restart");
+    doctor_advise_config(d, "enable --now"); /* The package leaves such a server disabled. */
     buf_printf(&d->advice, "[dns]\nlisten = 127.0.0.1:5300\n");
     doctor_report(d, DOCTOR_WARNING,
                   "another name server is using 127.0.0.1 port 53, so rollcalld cannot listen there");

@@ -53,6 +53,7 @@ resolver: let this host's programs resolve service names. Run it as root.
 
   enable                        start a local resolver, and let programs and containers use it; undone if that fails
   disable                       return to the host's own name servers
+  check                         repeat the checks of enable, as rollcall doctor does; silent if all pass
 
 options:
   -n, --dry-run                 print the steps without changing anything
@@ -76,7 +77,7 @@ target='' target_address=- # the host that the command is about
 # The commands, and the options that each accepts besides --dry-run and --yes.
 if [ "$subject" = resolver ]; then
     with_resolver=yes
-    declare -A options_of=([enable]='--verify --server --token-file' [disable]='--server --token-file')
+    declare -A options_of=([enable]='--verify --server --token-file' [disable]='--server --token-file' [check]=' ')
 else
     declare -A options_of=(
         [init]='--days --resolver --verify --server --token-file'

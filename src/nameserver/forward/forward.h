@@ -39,9 +39,10 @@ struct forward_options {
     uint32_t timeout_ms; /* Total timeout of a query, including retries. */
     uint32_t tries;      /* Attempts per query, at most FORWARD_TRIES_MAX. */
     bool has_random_case;
-    uint32_t udp_sockets; /* UDP sockets, beyond a few per upstream, that may be open before queries share them. */
-    size_t cache_bytes;   /* Size of the response cache; 0 disables it. */
-    uint64_t stale_ms;    /* How long after expiry a cached response may be served if the upstreams fail. */
+    bool has_several_sources; /* The clients also ask name servers that are not among the upstreams. */
+    uint32_t udp_sockets;     /* UDP sockets, beyond a few per upstream, that may be open before queries share them. */
+    size_t cache_bytes;       /* Size of the response cache; 0 disables it. */
+    uint64_t stale_ms;        /* How long after expiry a cached response may be served if the upstreams fail. */
     /* Identifies this process in forwarding loop probes, and is visible to upstreams. 0 disables loop detection. */
     uint64_t loop_token;
     struct forward_returned_probes *returned_probes; /* Outlives the forwarder. May be NULL. */

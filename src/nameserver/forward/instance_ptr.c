@@ -18,6 +18,8 @@ bool forward_ptr_is_missing(const struct forward *f, const struct forward_query 
 {
     if (f->live_route == NULL || forward_query_type(q) != DNS_PTR)
         return false;
+    if (f->options.has_several_sources) /* An instance's name would race with the site's from another source. */
+        return false;
     if (!forward_is_conclusive(packet) || forward_is_truncated(packet) || dns_answer_count(packet) > 0)
         return false;
     if (len > FORWARD_CHAIN_MAX) /* The chase could not keep the denial. */

@@ -21,8 +21,10 @@
 #include "dns/resolv_conf.h"
 #include "platform/net/socket_address.h"
 
-#define RESOLVED_FILE "/run/systemd/resolve/resolv.conf" /* Lists the upstreams of systemd-resolved. */
-#define SEPARATORS    " \t\r\n,;"
+#define RESOLVED_FILE    "/run/systemd/resolve/resolv.conf" /* Lists the upstreams of systemd-resolved. */
+#define RESOLVED_DROP_IN "/etc/systemd/resolved.conf.d/zz-rollcall_resolver.conf"
+#define NETWORKD_FILE    "/run/systemd/netif/state"
+#define SEPARATORS       " \t\r\n,;"
 
 /* Returns the interface index in an address such as "fe80::1%eth0", or 0. */
 static uint32_t scope_of(const char *text)
@@ -90,6 +92,25 @@ static int read_lines(const char *path, void (*each)(char *line, void *arg), voi
     return is_read ? 0 : ERR_IO;
 }
 
+/* Appends the addresses that follow `prefix`, if the line begins with it after any indentation. */
+static void add_addresses_after(const char *prefix, char *line, struct server_list *out)
+{
+    line += strspn(line, " \t");
+    if (!ascii_has_prefix(line, prefix))
+        return;
+    char *rest = NULL;
+    const char *word = strtok_r(line + strlen(prefix), SEPARATORS, &rest);
+    while (word != NULL) {
+        name_servers_add(out, word);
+        word = strtok_r(NULL, SEPARATORS, &rest);
+    }
+}
+
+static void on_networkd_line(char *line, void *list)
+{
+    add_addresses_after("DNS=", line, list);
+}
+
 /* ── resolv.conf ── */
 
 struct marked_resolv_conf {
@@ -112,7 +133,8 @@ static int read_resolv_conf(const char *path, struct server_list *out)
     struct marked_resolv_conf conf = {.active.n_servers = 0};
     if (read_lines(path, on_marked_line, &conf) != 0)
         return ERR_IO;
-    if (conf.active.is_from_networkmanager) /* It has stopped updating the file, so only its records are current. */
+    /* NetworkManager has stopped updating the file, so only its records are current. They omit its own dnsmasq. */
+    if (conf.active.is_from_networkmanager && !ascii_has_prefix(conf.own.servers[0], "127."))
         conf.own.n_servers = 0;
     out->n = 0;
     for (size_t i = 0; i < conf.active.n_servers; i++) {
@@ -132,6 +154,40 @@ static bool is_systemd_resolved(const struct forward_server *s)
     return !s->is_v6 && memcmp(s->address, (const uint8_t[]){127, 0, 0, 53}, 4) == 0;
 }
 
+/* The marked lines of RESOLVED_DROP_IN; see cli/setup/resolved.sh. Release 1.2 wrote none. */
+struct resolved_marks {
+    bool is_marked;
+    bool hides_links;          /* RESOLVED_FILE lacks the servers of systemd-networkd. */
+    struct server_list global; /* The operator's DNS=. */
+};
+
+static void on_drop_in_line(char *line, void *arg)
+{
+    struct resolved_marks *marks = arg;
+    marks->is_marked |= ascii_has_prefix(line, RESOLV_OWN_SERVER_MARK);
+    marks->hides_links |= ascii_has_prefix(line, RESOLV_OWN_SERVER_MARK "links hidden");
+    add_addresses_after(RESOLV_OWN_SERVER_MARK "nameserver ", line, &marks->global);
+}
+
+/* Turns the list of systemd-resolved into the servers for which the local resolver stands in: the global ones, or
+ * else those of the links. */
+static void select_replaced_servers(struct server_list *list)
+{
+    struct resolved_marks marks = {.is_marked = false};
+    struct server_list links = {.n = 0};
+    if (read_lines(RESOLVED_DROP_IN, on_drop_in_line, &marks) != 0 || !marks.is_marked)
+        return;
+    if (marks.hides_links)
+        (void)read_lines(NETWORKD_FILE, on_networkd_line, &links);
+    for (size_t i = 0; i < list->n; i++)
+        if (!resolv_conf_is_local_resolver(&list->servers[i]))
+            server_list_add(&links, &list->servers[i]);
+    if (marks.global.n > 0)
+        *list = marks.global;
+    else if (links.n > 0)
+        *list = links;
+}
+
 /* systemd-resolved is bypassed because it sends us queries for many names besides our domains. Using it as an upstream
  * would create a forwarding loop. */
 int name_servers_read(const char *path, struct server_list *out)
@@ -141,7 +197,15 @@ int name_servers_read(const char *path, struct server_list *out)
         return ERR_IO;
     if (out->n == 1 && is_systemd_resolved(&out->servers[0]))
         (void)read_resolv_conf(RESOLVED_FILE, out);
+    if (out->n > 0 && resolv_conf_is_local_resolver(&out->servers[0]))
+        select_replaced_servers(out);
     return 0;
+}
+
+bool name_servers_has_several_sources(void)
+{
+    struct resolved_marks marks = {.is_marked = false};
+    return read_lines(RESOLVED_DROP_IN, on_drop_in_line, &marks) == 0 && marks.is_marked && !marks.hides_links;
 }
 
 void name_servers_read_search(const char *path, struct search_list *out)
@@ -165,25 +229,6 @@ void name_servers_read_search(const char *path, struct search_list *out)
 }
 
 /* ── the records of other programs ── */
-
-/* Appends the addresses that follow `prefix`, if the line begins with it after any indentation. */
-static void add_addresses_after(const char *prefix, char *line, struct server_list *out)
-{
-    line += strspn(line, " \t");
-    if (!ascii_has_prefix(line, prefix))
-        return;
-    char *rest = NULL;
-    const char *word = strtok_r(line + strlen(prefix), SEPARATORS, &rest);
-    while (word != NULL) {
-        name_servers_add(out, word);
-        word = strtok_r(NULL, SEPARATORS, &rest);
-    }
-}
-
-static void on_networkd_line(char *line, void *list)
-{
-    add_addresses_after("DNS=", line, list);
-}
 
 struct lease_reader {
     const struct name_servers_host *host;
@@ -221,7 +266,7 @@ static const struct record_source {
     {"/run/resolvconf/interfaces/*", FORMAT_RESOLV_CONF}, /* openresolv */
     {"/run/resolvconf/keys/*", FORMAT_RESOLV_CONF},       /* newer versions of openresolv */
     {"/run/dhcpcd/hook-state/resolv.conf/*", FORMAT_RESOLV_CONF},
-    {"/run/systemd/netif/state", FORMAT_NETWORKD},
+    {NETWORKD_FILE, FORMAT_NETWORKD},
     {RESOLVED_FILE, FORMAT_RESOLV_CONF},
     {"/var/lib/dhcp/dhclient*.leases", FORMAT_DHCLIENT},
     {"/var/lib/dhclient/dhclient*.lease*", FORMAT_DHCLIENT},

@@ -12,9 +12,11 @@
 #define NAME_SERVERS_PATH_MAX 128
 
 /* Reads the name servers of a resolv.conf(5) file, in order, and skips invalid lines as libc does. If the only server
- * is systemd-resolved, reads its upstreams instead. The host's own servers, if the file has them as marked comments,
+ * is systemd-resolved, reads its upstreams instead. The host's own servers, if they are on record as marked comments,
  * take the place of the local resolver. Returns 0, or ERR_IO and an empty list if the file is unreadable. */
 int name_servers_read(const char *path, struct server_list *out) MUST_CHECK;
+/* Returns true if systemd-resolved asks other name servers beside the local resolver, which may know more names. */
+bool name_servers_has_several_sources(void);
 /* Reads the first valid search domains of such a file, except the root. The list is empty if it is unreadable. */
 void name_servers_read_search(const char *path, struct search_list *out);
 

@@ -2,6 +2,7 @@
 
 Its root is an overlay in memory on that of the test machine, which therefore does not change."""
 
+import contextlib
 import os
 import re
 import subprocess
@@ -16,8 +17,9 @@ from waiting import TIMEOUT_S, wait_until
 BUILD = Path(os.environ["ROLLCALL"]).parent
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
-BOOT = """
-directory=$1 build=$2 enter=$3 install=$4
+# Keeps the host's disk mounted until its standard input is closed.
+DISK = """
+directory=$1 build=$2 install=$3 tools=$4
 mount -t tmpfs tmpfs "$directory"
 cd "$directory"
 mkdir upper work root
@@ -25,7 +27,9 @@ mount -t overlay -o lowerdir=/,upperdir=upper,workdir=work overlay root
 mount --bind -o ro "$build" root/mnt
 chroot root bash -euc "$install"
 umount root/mnt
-exec "$enter" "$directory/root" /lib/systemd/systemd
+[ ! -d "$tools" ] || mount --bind -o ro,X-mount.mkdir "$tools" "root$tools"
+echo installed
+exec cat
 """
 
 # Runs in the new root, with the build directory on /mnt.
@@ -39,6 +43,7 @@ echo app >/etc/hostname
 units=/lib/systemd/system
 install -D -m 644 -t $units /mnt/contrib/systemd/*.{service,socket}
 for target in default sysinit basic; do printf '[Unit]\nDefaultDependencies=no\n' >$units/$target.target; done
+printf 'Wants=sysinit.target\nAfter=sysinit.target\n' >>$units/default.target
 printf '[Service]\nStandardOutput=append:/run/services.log\n' >/etc/systemd/system/service.d/log.conf
 install -D -t /usr/local/bin /mnt/rollcall{,-resolver}
 for program in $(sed -n 's/^ExecStart=\([^ ]*\).*/\1/p' $units/rollcall{d,-relay}.service); do
@@ -64,13 +69,27 @@ class SystemdHost:
         self.etc = re.search("^etc=(.*)", (BUILD / "rollcall-resolver").read_text(), re.MULTILINE)[1]
 
     def __enter__(self):
+        mount = ["unshare", "--mount", "bash", "-euc", DISK, "disk", self.directory, BUILD, INSTALL,
+                 os.environ.get("ROLLCALL_TEST_TOOLS", "")]
+        self.disk = subprocess.Popen(mount, env={"PATH": PATH, "ETC": self.etc}, stdin=subprocess.PIPE,
+                                     stdout=subprocess.PIPE, umask=0o022)
+        self.at_disk = ["nsenter", "--mount", f"--target={self.disk.pid}"]
+        try:
+            assert b"installed\n" in self.disk.stdout
+            self.power_on()
+        except BaseException:
+            self.disk.communicate()
+            raise
+        return self
+
+    def power_on(self):
         self.cgroup = Path(tempfile.mkdtemp(prefix="rollcall-test.", dir=self.cgroups or find_cgroups()))
         self.cgroup.chmod(0o755)
         isolate = ["sh", "-c", 'echo $$ >"$0/cgroup.procs" && exec "$@"', self.cgroup, "setpriv", "--pdeathsig=KILL",
                    "unshare", "--mount-proc", "--pid", "--fork", "--kill-child", "--uts", "--ipc", "--cgroup"]
-        boot = ["bash", "-euc", BOOT, "boot", self.directory, BUILD, source_path("tests/install/enter"), INSTALL]
+        boot = [source_path("tests/install/enter"), f"{self.directory}/root", "/lib/systemd/systemd"]
         with self.network:
-            self.process = subprocess.Popen([*isolate, *boot], env={"PATH": PATH, "ETC": self.etc},
+            self.process = subprocess.Popen([*self.at_disk, *isolate, *boot], env={"PATH": PATH},
                                             stdin=subprocess.DEVNULL, umask=0o022, start_new_session=True)
         try:
             self.init = wait_until(self.find_systemd)
@@ -78,11 +97,27 @@ class SystemdHost:
         except BaseException:
             self.power_off()
             raise
-        return self
 
     def __exit__(self, *_):
         print(self.attempt("tail -n 40 /run/services.log").stdout)  # pytest shows it if the test has failed.
         self.power_off()
+        self.disk.communicate()
+
+    def power_cycle(self):
+        """The interfaces keep their addresses."""
+        self.power_off()
+        self.power_on()
+
+    @contextlib.contextmanager
+    def full_disk(self):
+        """Meanwhile, no file or directory can be created."""
+        def set_inodes(count):
+            subprocess.run([*self.at_disk, "mount", "-o", f"remount,nr_inodes={count}", self.directory], check=True)
+
+        disk = os.statvfs(f"/proc/{self.disk.pid}/root{self.directory}")
+        set_inodes(disk.f_files - disk.f_ffree)
+        yield
+        set_inodes(disk.f_files)
 
     def find_systemd(self):
         """Until it has become systemd, the first process may still see the test machine's files."""

@@ -1,0 +1,139 @@
+# Makes the local resolver the global name server of systemd-resolved.
+#
+# systemd-resolved has *sources* of name servers: its global DNS= and its links. It asks all of them at once and prefers
+# a positive response. The local resolver asks one list, and so can stand in for only one source.
+
+resolved_drop_in=/etc/systemd/resolved.conf.d/zz-rollcall_resolver.conf
+resolved_needs_reload=$resolver_dir/needs-reload # It outlasts an interrupted run.
+
+# ── its settings ──
+
+# Prints the operator's values of a key in resolved.conf and its drop-ins, on one line. An empty one resets the list.
+resolved_setting() { # KEY
+    systemd-analyze cat-config systemd/resolved.conf | awk -F '[ \t]*=[ \t]*' -v key="$1" '
+        /^# \/.*\.conf/ { is_ours = /rollcall/ }
+        !is_ours && $1 ~ "^[ \t]*" key "$" { all = $2 == "" ? "" : all " " $2 }
+        END { print all }' | xargs
+}
+
+link_setting() { resolvectl "$1" "$2" | xargs | cut -s -d ' ' -f 4-; } # VERB LINK
+
+# Removes the default port, the TLS name and the interface of an IPv4 address from the servers on standard input.
+plain_servers() { sed -E 's/#[^ ]*//g; s/\[([^]]*)\]:53\b/\1/g; s/(\.[0-9]+):53\b/\1/g; s/(\.[0-9]+)%[^ ]*/\1/g'; }
+
+# Prints the name of each link of systemd-networkd, and the path of a drop-in for it.
+list_networkd_links() {
+    local link file
+    for link in /sys/class/net/*/ifindex; do
+        file=$(sed -n 's/^NETWORK_FILE=//p' "/run/systemd/netif/links/$(<"$link")" 2>/dev/null) || continue
+        link=${link%/*}
+        [ -z "$file" ] || echo "${link##*/} /etc/systemd/network/${file##*/}.d/zz-rollcall.conf"
+    done
+}
+
+list_hidden_links() {
+    local link drop_in
+    while read -r link drop_in; do
+        [ ! -e "$drop_in" ] || echo "$link"
+    done < <(list_networkd_links)
+}
+
+# Prints the links that would get all names without rollcall, unlike a VPN that serves only its own domains.
+list_default_links() {
+    list_hidden_links
+    resolvectl default-route | awk -F '[()]' '/yes$/ { print $2 }'
+}
+
+# Prints the global servers and those of these links, a line for each distinct list.
+list_sources() { # LINKS
+    local link
+    {
+        resolved_setting DNS
+        for link in $1; do
+            link_setting dns "$link"
+        done
+    } | plain_servers | sed '/^$/d' | sort -u
+}
+
+# The local resolver reads one list for all links of systemd-networkd, so any of them counts.
+has_several_sources() {
+    if [ -n "$(resolved_setting DNS)" ] && is_among '~.' "$(resolved_setting Domains)"; then
+        return 1 # All names go to the global servers.
+    fi
+    [ "$(list_sources "$(list_default_links && list_networkd_links | cut -d ' ' -f 1)" | wc -l)" -gt 1 ]
+}
+
+# ── changing them ──
+
+# Tells the local resolver and the relay for which servers they stand in; see platform/net/name_servers.c.
+print_replaced_servers() {
+    local each
+    if has_several_sources; then
+        echo "${own_mark}links visible"
+    else
+        echo "${own_mark}links hidden"
+    fi
+    for each in $(resolved_setting DNS | plain_servers); do
+        echo "${own_mark}nameserver $each"
+    done
+}
+
+# Docker gives containers the servers of systemd-resolved. Most clients use only three, so these hide any that follow.
+# The local resolver has a cache, and that of systemd-resolved would keep failures and defeat load balancing.
+print_resolved_drop_in() {
+    printf '%s\n[Resolve]\nDNS=\nDNS=%s\nDomains=%s\nCache=no\n' "$resolver_generated" "${name_servers[*]}" \
+        "${resolver_domains[*]/#/\~}"
+    print_replaced_servers
+}
+
+# c-ares uses every server that Docker gives it. systemd-resolved omits those of a link that is no default route.
+hide_networkd_servers() {
+    local link drop_in
+    while read -r link drop_in; do
+        [ "$(link_setting default-route "$link")" = yes ] || continue
+        printf '%s\n[Network]\nDNSDefaultRoute=no\n' "$resolver_generated" | put "$drop_in" 644
+        resolvectl default-route "$link" no # A reload of systemd-networkd would interrupt the link.
+    done < <(list_networkd_links)
+}
+
+restore_networkd_servers() {
+    local link drop_in
+    for link in $(list_hidden_links); do
+        resolvectl default-route "$link" yes || :
+    done
+    for drop_in in /etc/systemd/network/*.d/zz-rollcall.conf; do
+        rm "$drop_in"
+        rmdir --ignore-fail-on-non-empty "${drop_in%/*}"
+    done
+}
+
+# It closes its sockets meanwhile, so lookups fail for a moment. After a few restarts in a row, systemd would refuse to
+# start it again.
+reload_resolved() {
+    systemctl reset-failed systemd-resolved
+    systemctl try-reload-or-restart systemd-resolved
+}
+
+# Reloads systemd-resolved only if its settings change. when_changed would also reload where it finds no stamp.
+update_resolved_drop_in() {
+    print_resolved_drop_in >"$tmp/drop-in"
+    diff -I '^#' "$tmp/drop-in" $resolved_drop_in >/dev/null 2>&1 || touch "$resolved_needs_reload"
+    put $resolved_drop_in 644 <"$tmp/drop-in"
+    [ -e "$resolved_needs_reload" ] || return 0
+    reload_resolved
+    rm "$resolved_needs_reload"
+}
+
+configure_resolved() {
+    if has_several_sources; then
+        restore_networkd_servers
+        update_resolved_drop_in
+    else
+        update_resolved_drop_in
+        hide_networkd_servers
+    fi
+    quietly systemctl try-reload-or-restart "$resolver_unit" # It would notice the marked lines only after a while.
+}
+
+# Fails if the host's sources have changed since configure_resolved.
+is_resolved_current() { [ "$(print_replaced_servers)" = "$(grep -s "^$own_mark" $resolved_drop_in)" ]; }

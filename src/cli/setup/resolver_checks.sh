@@ -1,0 +1,209 @@
+# Finds what would let the local resolver change other names than the servers'. `enable` refuses after an error, and
+# `check` repeats all of it for `rollcall doctor`, because hosts change.
+
+# report error|warning PROBLEM REMEDY_LINE...: cli/doctor/local_resolver.c reads this format.
+report() {
+    echo "$1: $2"
+    printf '  %s\n' "${@:3}"
+}
+
+# Prints the findings, and fails if one is an error.
+print_findings() { awk '{ print } /^error: / { status = 1 } END { exit status }'; }
+
+# ── before any change ──
+
+# A node of kind or k3d runs in a container, and does not count.
+is_kubernetes_node() {
+    local file
+    ! compgen -G '/var/lib/kubelet/*' >/dev/null || return 0
+    while read -r file; do
+        [ ! "${file%/*}/ns/net" -ef /proc/self/ns/net ] || return 0
+    done < <(grep -lsxE 'kubelet|kubelite|k3s(-server|-agent)?' /proc/[0-9]*/comm)
+    return 1
+}
+
+check_kubernetes() {
+    local severity=error
+    is_kubernetes_node || return 0
+    ! is_resolver_enabled || severity=warning # The operator may have given kubelet a resolv.conf of its own.
+    report $severity "this is a Kubernetes node, whose cluster DNS cannot use a local resolver" \
+        "Instead, let CoreDNS forward the service domain; see: rollcall doctor --snippet coredns"
+}
+
+uses_dns_over_tls() {
+    local link global
+    global=$(resolved_setting DNSOverTLS)
+    [ -z "$global" ] || is_among "${global##* }" 'no false off 0' || return 0
+    for link in $(list_default_links); do
+        [[ ! $(link_setting dnsovertls "$link") =~ yes|opportunistic ]] || return 0
+    done
+    return 1
+}
+
+check_resolved_transport() {
+    if uses_dns_over_tls; then
+        report error "systemd-resolved uses DNSOverTLS, but the local resolver sends queries unencrypted" \
+            "Let unbound or stubby on 127.0.0.1 encrypt them, and set DNS=127.0.0.1, Domains=~. and DNSOverTLS=no." \
+            "See \"Encrypted DNS\" in configuring-hosts.md."
+    elif [[ $(list_sources "$(list_default_links)") =~ ([0-9.]+\.[0-9]+|\[[^]]*\]):[0-9]+ ]]; then
+        report error "systemd-resolved has the name server ${BASH_REMATCH[0]}, but the local resolver drops its port" \
+            "Remove it from DNS=, keep Domains=, and put these lines into $resolver_dir/conf.d/own.conf." \
+            "If that server is for all names, omit DOMAIN." \
+            "  [forward DOMAIN]" "  upstreams = ${BASH_REMATCH[0]}"
+    fi
+}
+
+check_prerequisites() { # MANAGER
+    check_kubernetes
+    [ "$1" != resolved ] || check_resolved_transport
+}
+
+# ── once the local resolver runs ──
+
+# Joins the bridge as a container does, with its last address. Succeeds if there is no such bridge.
+responds_on_bridge() (
+    local gateway broadcast probe=rollcall-probe
+    read -r gateway broadcast < <(ip -o -4 address show dev "$1" 2>/dev/null | awk '$5 == "brd" { print $4, $6 }') ||
+        return 0
+    exec 8>/run/$probe.lock
+    flock 8
+    ip netns delete $probe 2>/dev/null || :
+    ip netns add $probe
+    # A bridge may borrow the lowest MAC address of its ports, and a change of it stalls the containers.
+    ip link add $probe address fe:ff:ff:ff:ff:ff up master "$1" type veth peer name eth0 netns $probe
+    ip -n $probe address add "${broadcast%.*}.$((${broadcast##*.} - 1))/${gateway#*/}" dev eth0
+    ip -n $probe link set eth0 up
+    ip -n $probe route add default via "${gateway%/*}"
+    local status=0
+    responds "${container_addresses[0]}" ip netns exec $probe || status=1
+    ip link delete $probe
+    ip netns delete $probe
+    return $status
+)
+
+# Whatever the host masquerades gets responses, so the rules must not match its neighbours.
+report_blocked_bridge() { # BRIDGE
+    local subnet
+    subnet=$(ip -4 route show dev "$1" proto kernel | awk 'NR == 1 { print $1 }')
+    report error "containers on $1 cannot reach the local resolver" \
+        "The firewall must forward and masquerade their traffic to rollcall0. With iptables, the rules are:" \
+        "  iptables -I FORWARD -i $1 -o rollcall0 -j ACCEPT" \
+        "  iptables -I FORWARD -i rollcall0 -o $1 -j ACCEPT" \
+        "  iptables -t nat -I POSTROUTING -s $subnet -o rollcall0 -j MASQUERADE" \
+        "With nftables, use the names of your own tables and chains in:" \
+        "  nft insert rule inet filter forward iifname $1 oifname rollcall0 accept" \
+        "  nft insert rule inet filter forward iifname rollcall0 oifname $1 accept" \
+        "  nft insert rule ip nat postrouting ip saddr $subnet oifname rollcall0 masquerade" \
+        "Also add the rules to the firewall's configuration, or containers lose DNS at its next start."
+}
+
+check_firewall() {
+    local bridge
+    [ $EUID -eq 0 ] && responds "${container_addresses[0]}" || return 0
+    for bridge in docker0 podman0 cni-podman0; do
+        responds_on_bridge $bridge || report_blocked_bridge $bridge
+    done
+    if iptables -t nat -C POSTROUTING -o rollcall0 -j MASQUERADE >/dev/null 2>&1; then
+        report warning "the firewall rules that release 1.2 suggested let other hosts query the local resolver" \
+            "Limit the rule \`-o rollcall0 -j MASQUERADE\` to the containers' subnet, as with -s 172.17.0.0/16."
+    fi
+}
+
+# ── once the host uses it ──
+
+list_own_servers() {
+    without_block "$resolv_conf" | awk '$1 == "nameserver" { print $2 }'
+    without_block "$resolved_drop_in" | awk '$1 == "nameserver" { print $2 }'
+}
+
+list_servers_on_this_host() {
+    local each
+    for each in $(list_own_servers); do
+        if is_this_host "$each" && [ "$each" != 127.0.0.53 ] && ! is_rollcall_server "$each"; then
+            echo "$each"
+        fi
+    done
+}
+
+is_rollcall_server() { grep -qxF "server $1 53" "$relay_routes"; }
+
+# dnsmasq lists its upstreams in servers.bind. A test name could take another upstream, and miss the loop.
+check_loops() {
+    local each upstreams
+    for each in $(list_servers_on_this_host); do
+        sleep 2 # dnsmasq may read resolv.conf only once a second.
+        upstreams=$(query_dns "$(endpoint "$each" 53)" servers.bind "$txt_in_chaos" | tr -d '\0') || continue
+        [[ $upstreams =~ ("$loopback_address"|"${container_addresses[0]}")# ]] || continue
+        report error "dnsmasq on $each takes its upstreams from resolv.conf, and forms a loop with the local resolver" \
+            "Put \`no-resolv\` and a line \`server=ADDRESS\` for each upstream into its configuration, and restart it."
+    done
+}
+
+# The operator may have replaced the host's name servers with rollcall's by hand.
+check_own_servers() {
+    local each
+    for each in $(list_own_servers); do
+        is_rollcall_server "$each" || return 0
+    done
+    report warning "this host has no name server besides rollcall, so other names fail too while rollcall is down" \
+        "Put your network's name servers into the marked lines of $resolv_conf, in place of rollcall's."
+}
+
+ask_docker() { timeout 10 docker "$@" 2>/dev/null; }
+
+# Succeeds if the network has containers, and each has its own name servers.
+has_own_dns() { # NETWORK
+    local containers
+    mapfile -t containers < <(ask_docker ps --all --quiet --filter "network=$1")
+    [ ${#containers[@]} -gt 0 ] && ! is_among 0 "$(ask_docker inspect -f '{{len .HostConfig.DNS}}' "${containers[@]}")"
+}
+
+# Before release 26, Docker reaches a loopback name server from the host even for these networks (CVE-2024-29018).
+check_internal_networks() {
+    local version network
+    [ -e "$loopback_flag" ] && is_active docker 2>/dev/null || return 0 # A request could start it.
+    version=$(ask_docker version -f '{{.Server.Version}}') || return 0
+    [ "${version%%.*}" -lt 26 ] || return 0
+    for network in $(ask_docker network ls --format '{{.Internal}} {{.Name}}' | sed -n 's/^true //p'); do
+        has_own_dns "$network" ||
+            report warning "Docker $version lets containers on the internal network $network resolve outside names" \
+                "Start them with --dns ${container_addresses[0]}, which they cannot reach, or upgrade to Docker 26."
+    done
+}
+
+check_effects() { # MANAGER
+    check_loops
+    check_own_servers
+    check_internal_networks
+    if [ "$1" = resolved ] && has_container_engine && has_several_sources; then
+        report warning "systemd-resolved has several sources of name servers, and the default bridge gets them all" \
+            "Programs with c-ares, such as gRPC and Envoy, can miss services there. Start their containers" \
+            "on another network, or with --dns ${container_addresses[0]}."
+    fi
+}
+
+# ── later ──
+
+check_set_up() { # MANAGER
+    local remedy="Run \`sudo rollcall resolver enable\` again."
+    if grep -qs '^serve_stale' "$resolver_config"; then
+        report warning "release 1.2 has set up the local resolver, which can therefore change other names" "$remedy"
+    elif [ "$1" != "$(cat "$resolver_manager")" ]; then
+        report warning "another program now manages $resolv_conf" "$remedy"
+    elif [ "$1" = resolved ] && ! is_resolved_current; then
+        report warning "the name servers of systemd-resolved have changed, and some may be out of use" "$remedy"
+    fi
+}
+
+command_check() {
+    local manager
+    check_operands 0 0
+    is_resolver_enabled || fail "the resolver is not enabled"
+    manager=$(detect_manager 2>/dev/null) || manager=unknown
+    {
+        check_set_up "$manager"
+        check_prerequisites "$manager"
+        check_firewall
+        check_effects "$manager"
+    } | print_findings
+}

@@ -1,0 +1,297 @@
+"""`rollcall resolver enable` changes no name outside the servers' domains. Where it would, it refuses or warns, and
+`rollcall doctor` finds the same fault on a host that has changed since."""
+
+import concurrent.futures
+import re
+import textwrap
+from pathlib import Path
+
+import dns.exception
+import dns.message
+import dns.query
+import pytest
+
+from resolver_site import (BLOCKED, BRIDGE, DB_ADDRESS, DISABLE, ENABLE, HOST, INTERNAL, LAB, LAB_DNS, OPEN_DNS, PUBLIC,
+                           ROUTER, SERVER, WEB, WEB_ADDRESS, Site)
+from source_tree import source_path
+from waiting import wait_until
+
+pytestmark = pytest.mark.third_party
+
+MISSING = ["missing.example.com", "missing.corp.example", "10.99.0.200", "203.0.113.200"]
+SHORT = ["wiki", "web", "app", "localhost"]
+OTHER_NAMES = [*PUBLIC, *BLOCKED, *INTERNAL, *LAB, *MISSING, *SHORT, "printer.lan"]
+UNBOUND = """remote-control: control-enable: no
+    server: username: "" module-config: iterator do-ip6: no unblock-lan-zones: yes"""
+AGAIN = "Run `sudo rollcall resolver enable` again"
+
+
+@pytest.fixture
+def site(server, tmp_path):
+    with Site() as site:
+        site.start(server, tmp_path)
+        yield site
+
+
+def outcomes(site):
+    with concurrent.futures.ThreadPoolExecutor(8) as pool:  # musl takes 5 s to believe a refusal.
+        return dict(zip(OTHER_NAMES, pool.map(site.look_up, OTHER_NAMES)))
+
+
+def refusal(site):
+    before = site.settings()
+    output = site.host.refusal(ENABLE)
+    assert site.settings() == before
+    return output
+
+
+# ── kinds of host; a function may return the command that enables it ──
+
+def static_file(site):
+    pass
+
+
+def other_subnet(site):
+    """The server forwards the site's domain, but only for its own subnet."""
+    site.start_server(f"[forward corp.example]\nupstreams = {ROUTER}\n")
+    site.host.run(f"ip address add 10.88.0.1/24 dev eth0; ip route add {SERVER} dev eth0 src 10.88.0.1")
+    site.lan[3].run("ip", "route", "add", "10.88.0.0/24", "via", HOST)
+
+
+def own_server(site):
+    site.write(f"{site.host.etc}/rollcalld.conf", f"[forward]\nupstreams = {OPEN_DNS}\n")
+    site.host.run(f"""id rollcall || useradd --system --no-log-init rollcall
+        systemctl add-wants default.target rollcalld; systemctl start rollcalld
+        rollcall register web {WEB_ADDRESS} 80 --ttl 0; rollcall register db {DB_ADDRESS} 5432 --ttl 0""")
+    return "rollcall resolver enable"
+
+
+def own_dnsmasq(site):
+    site.start_dnsmasq(f"--no-resolv --server={ROUTER}")
+    site.list_servers("127.0.0.1")
+
+
+def resolved_with_one_link(site):
+    site.start_resolved()
+
+
+def resolved_with_global_servers(site):
+    site.start_resolved(f"DNS={ROUTER}:53#router.corp.example", link="")
+
+
+def resolved_with_global_servers_and_a_link(site):
+    site.start_resolved(f"DNS={LAB_DNS}")
+
+
+def resolved_with_two_links(site):
+    site.start_resolved(second_link=f"DNS={LAB_DNS}")
+
+
+def resolved_with_a_link_for_one_domain(site):
+    site.start_resolved(link=f"DNS={OPEN_DNS}\nDomains=~lab.example", second_link=f"DNS={ROUTER}")
+
+
+def resolved_with_a_proxy_for_all_names(site):
+    """Follows "Encrypted DNS" in the guide. A second unbound on the host plays the provider."""
+    guide = Path(source_path("docs/configuring-hosts.md")).read_text(encoding="utf-8")
+    for file, lines in re.findall(r"# (/etc/\S*unbound\S*)\n((?: {4}.*\n)+)", guide):
+        site.write(file, textwrap.dedent(lines))
+    site.host.run("""ip address add 9.9.9.9 dev lo
+        openssl req -x509 -newkey ed25519 -nodes -subj /CN=dns.quad9.net -keyout /etc/tls.key -out /etc/tls.pem
+        cp /etc/tls.pem /etc/ssl/certs/ca-certificates.crt""")
+    site.write("/etc/provider.conf", f"""{UNBOUND} interface: 9.9.9.9@853 access-control: 0.0.0.0/0 allow
+        tls-service-key: /etc/tls.key tls-service-pem: /etc/tls.pem forward-zone: name: . forward-addr: {ROUTER}\n""")
+    site.write("/etc/unbound.conf", f"{UNBOUND} include: /etc/unbound/unbound.conf.d/tls.conf\n")
+    site.install("unbound")
+    site.start_resolved("DNS=9.9.9.9\nDNSOverTLS=yes", link=f"DNS={OPEN_DNS}")
+    for name in "provider", "unbound":
+        site.start_unit(name, f"unbound -d -p -c /etc/{name}.conf", "notify", "online.service")
+
+
+ONE_SOURCE = [static_file, other_subnet, own_server, own_dnsmasq, resolved_with_one_link, resolved_with_global_servers,
+              resolved_with_a_proxy_for_all_names]
+SEVERAL_SOURCES = [resolved_with_global_servers_and_a_link, resolved_with_two_links,
+                   resolved_with_a_link_for_one_domain]
+
+
+@pytest.mark.parametrize("kind", ONE_SOURCE + SEVERAL_SOURCES)
+def test_other_names_resolve_as_before(site, kind):
+    enable = kind(site) or ENABLE
+    before = outcomes(site)
+    assert before["wiki"] == ({"10.99.0.1"}, {"10.99.0.1"}) and not before["bogus.example.com"][0]
+
+    assert "warning" not in site.host.run(f"{enable} 2>&1")
+    assert site.resolves(WEB, WEB_ADDRESS)
+    assert outcomes(site) == before
+    if kind not in SEVERAL_SOURCES:
+        wait_until(lambda: ".db.service.local" in str(site.look_up(DB_ADDRESS)))
+    assert site.complaints() == ""
+
+    site.host.power_cycle()
+    site.wait_for_services()
+    assert outcomes(site) == before
+    assert site.complaints("setpriv --reuid nobody") == ""
+
+    site.host.run("systemctl kill --signal STOP rollcall-resolver")  # The relay takes over.
+    assert outcomes(site) == before
+
+    site.host.run(f"systemctl kill --signal CONT rollcall-resolver; {DISABLE}")
+    assert outcomes(site) == before
+
+
+# ── refusals ──
+
+@pytest.mark.parametrize("options", ["", f"--server={ROUTER}"], ids=["alone", "beside another upstream"])
+def test_a_dnsmasq_that_reads_resolv_conf_is_refused(site, options):
+    site.list_servers("127.0.0.1", ROUTER)
+    site.start_dnsmasq(options)
+    assert "no-resolv" in refusal(site)
+    site.host.run("getent hosts printer.lan; getent hosts wiki")
+
+    site.start_dnsmasq(f"--no-resolv --server={ROUTER}")
+    site.host.run(ENABLE)
+    site.start_dnsmasq(options)
+    assert re.match("error: dnsmasq.*\n.*no-resolv", site.complaints())
+    assert "stays enabled" in refusal(site)
+    assert site.resolves(WEB, WEB_ADDRESS)
+
+
+def test_dns_over_tls_is_refused(site):
+    site.start_resolved("DNSOverTLS = opportunistic")
+    assert "DNSOverTLS" in refusal(site)
+    site.configure_resolved("DNSOverTLS=yes\nDNSOverTLS=no")
+    site.host.run(f"{ENABLE}; resolvectl dnsovertls eth0 yes")
+    assert site.complaints().startswith("error: systemd-resolved uses DNSOverTLS")
+    assert "stays enabled" in refusal(site)
+
+
+def test_a_port_is_refused_with_a_remedy_that_works(site):
+    site.add_name_server(2, LAB, port=8600)
+    site.start_resolved(f"DNS={LAB_DNS}:8600\nDomains=~lab.example")
+    before = outcomes(site)
+    file, lines = re.search(r"into (\S+)\.\n.*\n((?: {4}.*\n)+)", refusal(site)).groups()
+    site.configure_resolved("Domains=~lab.example")
+    site.write(file, lines.replace("DOMAIN", "lab.example"))
+    site.host.run(ENABLE)
+    assert outcomes(site) == before
+
+
+def test_a_refusal_after_a_change_of_manager_leaves_the_resolver_enabled(site):
+    site.host.run(ENABLE)
+    site.start_resolved()
+    assert "another program now manages" in site.complaints()
+    site.host.run(BRIDGE)
+    assert "stays enabled" in refusal(site)
+    site.host.run(f"ip link delete docker0; {ENABLE}")
+    assert site.resolves(WEB, WEB_ADDRESS) and site.resolves("wiki", "10.99.0.1")
+    assert site.complaints() == ""
+
+
+def neighbour_gets_a_response(site):
+    site.lan[2].run("ip", "route", "replace", "169.254.80.53", "via", HOST)
+    try:
+        with site.lan[2]:
+            return bool(dns.query.udp(dns.message.make_query(WEB, "A"), "169.254.80.53", timeout=1))
+    except dns.exception.Timeout:
+        return False
+
+
+@pytest.mark.parametrize("program, firewall", [
+    ("iptables", "iptables -P FORWARD DROP"),
+    ("nft", """nft 'table inet filter { chain forward { type filter hook forward priority 0; policy drop; }; }'
+        nft 'table ip nat { chain postrouting { type nat hook postrouting priority 100; }; }'""")],
+    ids=["iptables", "nft"])
+def test_the_printed_firewall_rules_admit_only_containers(site, program, firewall):
+    site.install("iptables", "iptables-nft")
+    site.install("nft")
+    site.host.run(f"{BRIDGE}\n{firewall}")
+    site.host.run("\n".join(re.findall(f"^ +({program} .*)", refusal(site), re.MULTILINE)))
+    site.host.run(ENABLE)
+    assert not neighbour_gets_a_response(site)
+    assert site.complaints() == ""
+
+    site.host.run("nft flush ruleset")
+    assert site.complaints().startswith("error: containers on docker0 cannot reach")
+    site.host.run("iptables -t nat -I POSTROUTING -o rollcall0 -j MASQUERADE")
+    wait_until(lambda: neighbour_gets_a_response(site))
+    assert "let other hosts query" in site.complaints()
+
+
+# ── warnings ──
+
+# The replies of Docker to these four commands. /etc/docker.env has its version, and a container's number of --dns.
+DOCKER = """#!/bin/sh
+. /etc/docker.env
+case $1 in
+version) echo $version ;;
+network) printf 'false bridge\\ntrue closed\\n' ;;
+ps) echo 0123456789ab ;;
+inspect) echo $n_dns ;;
+esac
+"""
+
+
+def test_internal_networks_and_guests_are_announced(site):
+    site.write("/usr/local/bin/docker", DOCKER).chmod(0o755)
+    site.write("/etc/docker.env", "version=20.10.24+dfsg1 n_dns=0")
+    site.start_unit("docker", "sleep 1h")
+    output = site.host.run(f"{ENABLE} 2>&1")
+    assert re.search("macvlan.*--dns", output)
+    for text in output, site.complaints():
+        assert re.search("warning: .* internal network closed .*\n.*--dns 169.254.80.53", text)
+    for cured in "version=20.10.24 n_dns=1", "version=26.1.5 n_dns=0":
+        site.write("/etc/docker.env", cured)
+        assert site.complaints() == ""
+
+
+def test_the_doctor_notices_a_missing_domain_and_an_old_set_up(site):
+    site.host.run(ENABLE)
+    site.start_server(f"[dns]\ndomain = service.local, Service.Internal\n[forward lab.example]\nupstreams = {LAB_DNS}")
+    site.host.run(f"printf '[forward]\\nserve_stale = 1d\\n' >>{site.host.etc}/resolver/rollcalld.conf")
+    complaints = site.complaints()
+    assert complaints.count(AGAIN) == 3
+    assert all(word in complaints.lower() for word in ("service.internal", "lab.example", "release 1.2"))
+    site.host.run(ENABLE)
+    assert site.complaints() == ""
+    assert site.resolves("web.service.internal", WEB_ADDRESS) and site.resolves("scope.lab.example", "10.98.0.1")
+
+
+def test_the_doctor_notices_a_new_source_of_name_servers(site):
+    site.start_resolved()
+    site.host.run(ENABLE)
+    site.configure_resolved(f"DNS={LAB_DNS}")
+    assert AGAIN in site.complaints()
+    site.host.run(ENABLE)
+    assert site.complaints() == ""
+    assert site.resolves("wiki", "10.99.0.1") and site.resolves("scope.lab.example", "10.98.0.1")
+
+    site.configure_resolved("")
+    assert AGAIN in site.complaints()
+    site.host.run(ENABLE)
+    wait_until(lambda: site.resolves("wiki", "10.99.0.1") and site.resolves("scope.lab.example"))
+
+
+# ── the rest of the host ──
+
+@pytest.mark.parametrize("unit", ["rollcall-resolver", "rollcall-relay"])
+def test_the_units_start_on_a_full_disk(site, unit):
+    site.host.run(f"{ENABLE}; systemctl stop rollcall-{{resolver,containers}}.socket rollcall-{{resolver,relay,veth}}")
+    if unit == "rollcall-relay":
+        site.write(f"{site.host.etc}/resolver/conf.d/own.conf", "nonsense\n")
+    with site.host.full_disk():
+        site.host.run(f"systemctl start rollcall-{{resolver,containers}}.socket {unit}")
+        assert site.resolves("wiki", "10.99.0.1") and site.resolves(WEB, WEB_ADDRESS)
+
+
+def test_dhcpcd_leaves_the_interface_alone(site):
+    """dhcpcd gives up on DHCP and takes a link-local address. A later interface shows when it would have done so."""
+    site.install("dhcpcd")
+    site.host.run("id dhcpcd || useradd --system --no-log-init --home-dir /mnt dhcpcd")
+    site.write("/etc/dhcpcd.conf", "denyinterfaces eth0 peer\nscript /bin/true\nreboot 1\nnodelay\nnodev\n")
+    site.start_unit("dhcpcd", "dhcpcd --nobackground")
+    site.host.run(f"{ENABLE}; ip link add later up type veth peer name peer; ip link set peer up")
+    wait_until(lambda: "169.254.0.0/16" in site.host.run("ip route show dev later"), deadline=60)
+    assert "rollcall0: soliciting" not in site.host.run("cat /run/services.log")
+    assert [line.split()[0] for line in site.host.run("ip route show dev rollcall0").splitlines()] == \
+        ["169.254.80.48/28"]
+    assert site.resolves(WEB, WEB_ADDRESS)
