@@ -10,9 +10,6 @@
 #include "base/text/cstr.h"
 #include "model/spec/author.h"
 
-#define CLIENTS_LISTED_MAX  100
-#define SERVICES_LISTED_MAX 100
-
 /* ── TOKEN LIST ── */
 
 static void write_usage(struct writer *w, const struct command_server *s, const char *name)
@@ -97,13 +94,13 @@ static enum command_outcome list(struct command_call *call)
 /* The distinct addresses and interfaces of an open server's clients. */
 struct client_list {
     const struct access_client *asker;
-    struct actor items[CLIENTS_LISTED_MAX];
+    struct actor items[TOKEN_CLIENTS_MAX];
     size_t n;
 };
 
 static void add_actor(struct client_list *l, struct actor by)
 {
-    if (l->n == CLIENTS_LISTED_MAX || strcmp(by.token, ACTOR_ANONYMOUS) != 0)
+    if (l->n == TOKEN_CLIENTS_MAX || strcmp(by.token, ACTOR_ANONYMOUS) != 0)
         return;
     for (size_t i = 0; i < l->n; i++)
         if (strcmp(l->items[i].client, by.client) == 0 && strcmp(l->items[i].interface, by.interface) == 0)
@@ -161,7 +158,7 @@ static void write_leased_services(struct writer *w, const struct registry *r, bo
     size_t n = 0;
 
     writer_open_array(w, ignores_local_agent ? "leased_by_others" : "leased");
-    for (const struct service *s = registry_each(r, NULL); s != NULL && n < SERVICES_LISTED_MAX;
+    for (const struct service *s = registry_each(r, NULL); s != NULL && n < TOKEN_CLIENTS_MAX;
          s = registry_each(r, s)) {
         if (!has_lease(s, ignores_local_agent))
             continue;

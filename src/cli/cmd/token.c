@@ -73,11 +73,7 @@ static int list(struct cli *cli)
 {
     struct reply tokens;
     struct buf out = {0};
-    int status = cli_request_unchecked(cli, (const char *const[]){"TOKEN", "LIST", "USAGE"}, 3, &tokens);
-    if (status == CLI_OK && tokens.type != REPLY_LIST) { /* The reply may be too large. */
-        reply_fini(&tokens);
-        status = fetch_list(cli, &tokens);
-    }
+    int status = cli_request(cli, (const char *const[]){"TOKEN", "LIST", "USAGE"}, 3, REPLY_LIST, &tokens);
     if (status != CLI_OK)
         return status;
     if (tokens.n > 0)

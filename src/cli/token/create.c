@@ -65,6 +65,8 @@ static void write_locked_out(const struct creation *c, const struct reply *state
         screen_text(out, reply_field_text(&clients->items[i], "client", "?"));
         buf_puts(out, is_http ? " (HTTP)\n" : " (rollcall protocol)\n");
     }
+    if (clients->n == TOKEN_CLIENTS_MAX)
+        buf_puts(out, "  and possibly more\n");
     if (leased->n > 0)
         buf_puts(out,
                  "Instances of these services leave DNS unless their clients get a token before the lease ends:\n");
@@ -73,6 +75,8 @@ static void write_locked_out(const struct creation *c, const struct reply *state
         screen_text(out, reply_text(&leased->items[i], "?"));
         buf_putc(out, '\n');
     }
+    if (leased->n == TOKEN_CLIENTS_MAX)
+        buf_puts(out, "  and possibly more\n");
 }
 
 /* Names the clients that the first token locks out, if there are any, and asks whether to continue. */

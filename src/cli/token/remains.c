@@ -224,6 +224,8 @@ static int confirm_leases(struct cli *cli, const struct token_args *args)
                  "these instances leave DNS when their leases end, unless a client renews them with a valid token:");
         for (size_t i = 0; i < leases.n; i++)
             print_item(&leases.items[i]);
+        if (leases.n == TOKEN_REMAINS_MAX)
+            fputs("  and possibly more\n", stderr);
         cli_fail(CLI_OK, "to rotate a token without a gap, create one with a new name, and revoke the old one later");
         status = token_confirm(args);
     }

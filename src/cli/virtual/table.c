@@ -8,6 +8,7 @@
 
 #include "base/array.h"
 #include "base/io/clock.h"
+#include "base/minmax.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "base/xalloc.h"
@@ -17,7 +18,8 @@
 #include "platform/net/socket_address.h"
 
 #define RETAIN_MS        30000
-#define READ_ALL_MS      60000 /* Neither WATCH nor INFO reveals a change of the regions or of the token's rights. */
+#define READ_ALL_MS      60000 /* Neither WATCH nor INFO reveals that the shares of the regions drift. */
+#define READ_TARGET_MS   60    /* The least time per target, so that the traffic does not grow with the services. */
 #define SINGLE_READS_MAX 16    /* If more addresses are stale, one request reads them all. */
 #define HANDOVER_MS      15000 /* An instance that has shared a tag for longer has not newly gained it. */
 #define WEIGHT_MAX       (UINT64_C(1) << 40)
@@ -359,8 +361,11 @@ static int read_all(struct virtual_table *t, struct client *c, struct err *e)
     int rc = fetch(t, c, NULL, e);
     if (rc != 0)
         return rc;
+    uint64_t n_targets = 0;
+    for (size_t i = 0; i < t->n; i++)
+        n_targets += t->entries[i].n_targets;
+    t->read_all_ms = clock_mono_ms() + MAX(READ_ALL_MS, n_targets * READ_TARGET_MS);
     size_t n_kept = 0;
-    t->read_all_ms = clock_mono_ms() + READ_ALL_MS;
     for (struct virtual_entry *v = t->entries; v < t->entries + t->n; v++) {
         if (is_retained(t, v)) {
             t->read_all_ms = t->retain_until_ms;

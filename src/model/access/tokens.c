@@ -497,6 +497,7 @@ bool access_quota(const struct access_tokens *t, const char *name, struct quota 
     }
     bool is_known = largest.storage_bytes > 0;
     *out = is_known ? largest : default_quota;
+    out->is_revoked = !is_known;
     return true;
 }
 

@@ -78,4 +78,7 @@ void usage_note(struct token_usage *u, const char *address, uint64_t mono_ms)
     use->last_ms = mono_ms;
     list_remove(&use->link);
     list_push(&u->uses, &use->link);
+    struct token_use *oldest = CONTAINER_OF(u->uses.next, struct token_use, link);
+    if (mono_ms - oldest->last_ms > USAGE_IDLE_MAX_MS)
+        forget(u, oldest);
 }

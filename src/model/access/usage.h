@@ -7,7 +7,8 @@
 #include "base/list.h"
 #include "base/map.h"
 
-#define USAGE_ADDRESSES_MAX 2048 /* For each name. A further address replaces the longest idle one. */
+#define USAGE_ADDRESSES_MAX 8192                   /* For each name. A further address replaces the longest idle one. */
+#define USAGE_IDLE_MAX_MS   (7 * 24 * 3600 * 1000) /* A request from another address then deletes an entry. */
 
 struct token_use {
     struct map_node node;

@@ -26,12 +26,21 @@ static void emit_states(const void *registry, struct metric_sink *sink)
     }
 }
 
+/* The accounts of hosts that have been removed would otherwise pile up in the output. */
+static bool is_obsolete(const struct accounts *all, const struct account *a)
+{
+    struct quota q = {0};
+    return account_storage(a) == 0 && accounts_quota(all, a->token, &q) && q.is_revoked;
+}
+
 /* Lists the usage and the quotas of each token in INFO, and its storage for Prometheus. */
 static void emit_usage(const void *registry, struct metric_sink *sink)
 {
     const struct accounts *all = &((const struct registry *)registry)->accounts;
     size_t n = 0;
     LIST_FOR_EACH (const struct account, a, &all->order, link) {
+        if (is_obsolete(all, a))
+            continue;
         struct quota q = {0};
         char key[24];
         (void)accounts_quota(all, a->token, &q);
@@ -49,7 +58,8 @@ static void emit_written(const void *registry, struct metric_sink *sink)
 {
     const struct registry *r = registry;
     LIST_FOR_EACH (const struct account, a, &r->accounts.order, link)
-        metric_sample(sink, a->written_bytes, "token", a->token, NULL);
+        if (!is_obsolete(&r->accounts, a))
+            metric_sample(sink, a->written_bytes, "token", a->token, NULL);
 }
 
 static void emit_quotas(const void *registry, struct metric_sink *sink)
@@ -57,7 +67,7 @@ static void emit_quotas(const void *registry, struct metric_sink *sink)
     const struct registry *r = registry;
     LIST_FOR_EACH (const struct account, a, &r->accounts.order, link) {
         struct quota q;
-        if (!accounts_quota(&r->accounts, a->token, &q))
+        if (is_obsolete(&r->accounts, a) || !accounts_quota(&r->accounts, a->token, &q))
             continue;
         metric_sample(sink, q.storage_bytes, "token", a->token, "quota", "storage", NULL);
         metric_sample(sink, q.bytes_per_s, "token", a->token, "quota", "rate", NULL);
@@ -68,6 +78,8 @@ static void emit_refusals(const void *registry, struct metric_sink *sink)
 {
     const struct registry *r = registry;
     LIST_FOR_EACH (const struct account, a, &r->accounts.order, link) {
+        if (is_obsolete(&r->accounts, a))
+            continue;
         metric_sample(sink, a->refusals[QUOTA_STORAGE], "token", a->token, "quota", "storage", NULL);
         metric_sample(sink, a->refusals[QUOTA_RATE], "token", a->token, "quota", "rate", NULL);
     }

@@ -11,7 +11,7 @@
 #include "base/array.h"
 #include "nameserver/publish/private.h"
 
-#define EXAMINED_MAX 4096                /* Addresses per name. Aliases could otherwise multiply them. */
+#define EXAMINED_MAX 5000                /* Addresses per name. Aliases could otherwise multiply them. */
 #define SLOT_WEIGHT  (UINT64_C(1) << 24) /* The weight of one of the SPILLOVER_SLOTS during spillover. */
 
 /* ── the table ── */

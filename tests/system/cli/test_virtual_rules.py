@@ -411,13 +411,13 @@ def unprivileged_site(server, tmp_path):
 def test_a_huge_service_loads_in_an_unprivileged_container_and_does_not_block_the_others(unprivileged_site):
     site = unprivileged_site
     with site.router, site.server.redis().pipeline(transaction=False) as requests:
-        for i in range(4200):
+        for i in range(5100):
             requests.execute_command("REGISTER", "db", f"10.1.{i // 250}.{i % 250 + 1}", 80, "TAG", "primary")
         requests.execute()
     own = site.backend(site.client, 8001)
     site.start(own)
     site.rules.wait_for(WEB, own, site.backend(site.a, 8002))
-    assert len(site.rules.targets(DB)) == 4096
+    assert len(site.rules.targets(DB)) == 5000
     assert len(site.shares(2)) == 2
     assert "failed" not in site.rules.log()
 

@@ -257,7 +257,7 @@ static void tokens_are_listed_with_their_latest_use(void **state)
            "a     file    -        -       now        read=*\n"
            "b     file    -        -       1s         read=*\n"
            "c     file    -        -       -          read=*\n");
-    expect("token list", CLI_OK, "> TOKEN LIST USAGE\n< -BADARG expected HASHES\n> TOKEN LIST\n< []\nno tokens\n");
+    expect("token list", CLI_OK, "> TOKEN LIST USAGE\n< []\nno tokens\n");
     expect("token list", CLI_UNREACHABLE, "> TOKEN LIST USAGE\n< lost\nrollcall: ...\n");
 }
 

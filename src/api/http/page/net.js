@@ -55,7 +55,7 @@ export async function act(what, service, method, path) {
 
 export const get = async (path) => (await request(path)).json()
 
-const LIST_BYTES_MAX = 16_000_000
+const LIST_BYTES_MAX = 40_000_000
 const CACHED_BYTES_PER_MS = 250 // a longer list is reused for longer
 
 let listing = null

@@ -23,6 +23,7 @@
 #define TOKEN_ENDED_LEN    (1 + TOKEN_ENDED_DIGITS) /* with its comma */
 #define TOKEN_VALUE_MAX    (TOKEN_HASH_LEN + TOKEN_ENDED_MAX * TOKEN_ENDED_LEN + TOKEN_RIGHTS_MAX + TOKEN_NAME_MAX + 40)
 #define TOKEN_REMAINS_MAX  10000     /* items in a reply to TOKEN REMAINS */
+#define TOKEN_CLIENTS_MAX  100       /* items in each list of TOKEN CLIENTS */
 #define STORED_TOKENS_MAX  20000     /* names, including revoked ones; at the limit, the oldest revocation is deleted */
 #define PASSWORD_NAME      "default" /* the password's token name, which is the default user of Redis clients */
 

@@ -9,7 +9,7 @@ from access_fixture import private_file
 from cli_process import CliProcess
 from http_client import http_request
 from resp_client import Error, encode
-from stored_tokens import Admin, login
+from stored_tokens import Admin, as_root, login
 from waiting import TIMEOUT_S, wait_until
 
 pytestmark = [pytest.mark.extended, pytest.mark.no_sanitizer]
@@ -99,8 +99,31 @@ def test_lists_have_every_host(fleet):
 
     assert len(json.loads(admin.cli(s, "ls", "everywhere", "--json").stdout)) == N_HOSTS
     assert len(json.loads(get("/v1/health/service/everywhere"))) == N_HOSTS
+    with login(s, "secret-1") as c:
+        assert str(c.call("VIRTUAL", "everywhere")).count("10.1.") == N_HOSTS
     assert len(json.loads(get("/v1/catalog/nodes"))) >= N_HOSTS
+    assert len(get("/v1/prometheus?portless")) < 40_000_000  # The web page reads no more.
     assert get("/metrics").count('rollcall_token_stored_bytes{token="host-') == N_HOSTS
+
+
+def test_a_removed_host_leaves_the_metrics_with_its_last_instance(server, tmp_path):
+    s = server()
+    admin = Admin(s, tmp_path)
+    for name in ("removed", "idle"):
+        send_all(s, admin.create(s, name, "write=web"), [("REGISTER", "web", "10.0.0.1", len(name), "ID", name)])
+    admin.cli(s, "token", "revoke", "removed", "--yes")
+    assert "name=removed" in admin.cli(s, "status", "tokens").stdout
+    send_all(s, admin.secret, [("DEREGISTER", "web", name) for name in ("removed", "idle")])
+    assert "name=removed" not in admin.cli(s, "status", "tokens").stdout
+    text = http_request(s, "GET", "/metrics", token=admin.secret)[2]
+    assert 'token="idle"' in text and 'token="removed"' not in text
+
+
+def test_the_first_token_says_that_its_warning_is_incomplete(server):
+    s = server()
+    for k in range(101):
+        s.call("REGISTER", f"app-{k}", "10.0.0.1", 80 + k)
+    assert "and possibly more" in as_root(s, "create", "boss", "admin", "--yes").stderr
 
 
 def test_all_alerts_are_listed(server, tmp_path):

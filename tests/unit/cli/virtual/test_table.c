@@ -73,7 +73,7 @@ static void put_item(char *words)
 /* Sets the reply to VIRTUAL from items that are separated by commas. It ends with padding. */
 static void serve(const char *items)
 {
-    char text[2048], *rest = text;
+    char text[131072], *rest = text;
     size_t n = 1;
     for (const char *c = items; *c != '\0'; c++)
         n += *c == ',';
@@ -156,6 +156,23 @@ static void an_address_that_the_server_lacks_is_gone_within_a_minute(void **stat
     fake_now_ms += 60000;
     change("db", DB ONE);
     assert_false(rules_have("virtual.web"));
+}
+
+static void a_large_table_is_read_less_often(void **state)
+{
+    struct buf items = {0};
+    for (int i = 0; i < 1000; i++)
+        buf_printf(&items, "virtual.t%d.web 198.19.%d.%d:80" ONE TWO ",", i, i / 250, i % 250 + 1);
+    buf_puts(&items, DB);
+    change(NULL, buf_cstr(&items));
+    fake_now_ms += 100000;
+    change("db", DB ONE);
+    assert_lists(DB ONE);
+    assert_true(rules_have("virtual.t1.web"));
+    fake_now_ms += 20000;
+    change("db", DB ONE);
+    assert_false(rules_have("virtual.t1.web"));
+    buf_fini(&items);
 }
 
 static void many_changes_are_read_in_one_request(void **state)
@@ -273,6 +290,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(only_the_service_that_has_changed_is_read),
         TEST(an_address_that_the_server_lacks_is_gone_within_a_minute),
+        TEST(a_large_table_is_read_less_often),
         TEST(many_changes_are_read_in_one_request),
         TEST(targets_are_retained_for_30_s_after_a_reconnection),
         TEST(invalid_replies_leave_the_table_unchanged),

@@ -303,6 +303,21 @@ static void new_address_replaces_the_longest_idle_one_at_the_limit(void **state)
     access_tokens_free(t);
 }
 
+static void address_is_forgotten_after_a_week_if_another_uses_the_token(void **state)
+{
+    struct access_tokens *t;
+    assert_int_equal(parse("a aaaaaaaa admin\nb bbbbbbbb admin", &t, NULL), 0);
+    access_track_usage(t, NULL);
+    request(t, "aaaaaaaa", 1, 10);
+    request(t, "bbbbbbbb", 1, 10);
+    request(t, "aaaaaaaa", 2, 604800000);
+    assert_string_equal(uses_of(t, "a"), "fd00::1=10 fd00::2=604800000 ");
+    request(t, "aaaaaaaa", 2, 604800020);
+    assert_string_equal(uses_of(t, "a"), "fd00::2=604800020 ");
+    assert_string_equal(uses_of(t, "b"), "fd00::1=10 ");
+    access_tokens_free(t);
+}
+
 static void usage_is_skipped_if_memory_runs_out(void **state)
 {
     long n_live = heap_live();
@@ -334,6 +349,7 @@ int main(void)
         cmocka_unit_test(write_rights_are_found_by_client_and_by_name),
         cmocka_unit_test(usage_belongs_to_the_name_and_survives_a_reload),
         cmocka_unit_test(new_address_replaces_the_longest_idle_one_at_the_limit),
+        cmocka_unit_test(address_is_forgotten_after_a_week_if_another_uses_the_token),
         cmocka_unit_test(usage_is_skipped_if_memory_runs_out),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -251,7 +251,7 @@ static void instance_without_a_region_gets_a_part_of_each_share(void **state)
 
 static void number_of_targets_is_limited(void **state)
 {
-    static uint8_t found[5000][4];
+    static uint8_t found[6000][4];
     for (size_t i = 0; i < ARRAY_LEN(found); i++)
         memcpy(found[i], (uint8_t[]){10, 9, (uint8_t)(i / 256), (uint8_t)i}, 4);
     ADD(.id = "a", .address = "pool.example.com");
@@ -260,7 +260,7 @@ static void number_of_targets_is_limited(void **state)
                         &(struct address_set){.v4 = (const uint8_t(*)[4])found, .n_v4 = ARRAY_LEN(found)});
     struct virtual_targets t;
     assert_int_equal(publish_virtual_targets(f.publisher, &whole, NULL, 0, &t), 0);
-    assert_int_equal(t.n, 4096);
+    assert_int_equal(t.n, 5000);
     assert_int_equal(t.n_unusable, 0);
     free(t.items);
 }

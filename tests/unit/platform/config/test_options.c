@@ -90,7 +90,7 @@ static void registry_options_match_the_specification(void **state)
         {"lease_max", "24h", NULL, "30s", "1d", "29s", "25h", "1h", RELOADS},
         {"allow_permanent", "yes", NULL, "true", "false", "", "2", "no", RELOADS},
         {"history", "10000", NULL, "16", "1000000", "15", "1000001", "100", FIXED},
-        {"clients", "10000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
+        {"clients", "30000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
         {"max_services", "100000", NULL, "1", "10000000", "0", "10000001", "5", RELOADS},
         {"max_instances", "10000", NULL, "1", "1000000", "0", "1000001", "5", RELOADS},
     };
