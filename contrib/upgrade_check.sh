@@ -80,11 +80,18 @@ check_releases() {
         'Upgrade every server and node to release 1.2.'
 }
 
+# With about 420 tokens, a server of release 1.2 can report only single sections, which lack the client's settings.
+read_status() { # CONFIG_DIRECTORY
+    "$client" status --json && return
+    "$client" status server --json && "$client" status cluster --json &&
+        printf '"token_file":"%s"' "${ROLLCALL_TOKEN_FILE:-$1/cluster/host.token}"
+}
+
 check_upgrade() ( # CLIENT CONFIG_DIRECTORY
     set -f # An IPv6 endpoint looks like a pattern.
     client=$1
     check_resolver "$2"
-    status=$("$client" status --json 2>/dev/null) || return 0
+    status=$(read_status "$2" 2>/dev/null) || return 0
     if ! is_own_server; then
         check_releases
     elif is_cluster; then

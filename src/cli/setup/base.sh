@@ -13,7 +13,8 @@ units=/etc/systemd/system
 run=/run/rollcall-cluster
 state=$etc/cluster
 stamps=$state/applied # see when_changed
-bin=$(dirname "$(readlink -f "$0")")
+script=$(readlink -f "$0")
+bin=${script%/*}
 PATH=$bin:$PATH:@sbindir@
 unset "${!ROLLCALLD_OPT_@}" "${!ETCDCTL_@}"
 
@@ -156,22 +157,18 @@ name_pattern='[a-z0-9]([a-z0-9-]{0,48}[a-z0-9])?'
 byte_pattern='(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])'
 address_pattern="(($byte_pattern\\.){3}$byte_pattern|[0-9a-f]{1,4}(:[0-9a-f]{0,4}){2,7})"
 
-endpoint() { # ADDRESS PORT
-    if [[ $1 == *:* ]]; then
-        echo "[$1]:$2"
-    else
-        echo "$1:$2"
-    fi
-}
-
 # endpoints PREFIX PORT ADDRESS...: prints a comma-separated list.
 endpoints() {
-    local list='' each
+    local prefix=$1 each
     for each in "${@:3}"; do
-        list+=,$1$(endpoint "$each" "$2")
+        [[ $each != *:* ]] || each=[$each]
+        printf '%s' "$prefix$each:$2"
+        prefix=,$1
     done
-    echo "${list#,}"
+    echo
 }
+
+endpoint() { endpoints '' "$2" "$1"; } # ADDRESS PORT
 
 # Prints the address of an endpoint or URL.
 address_of() {
@@ -201,7 +198,8 @@ runs_node() { [ "$role" != host ]; }
 load_identity() {
     has_identity || fail "this host is not part of a cluster; start with init or join"
     read -r cluster_id name role address <"$state/identity"
-    order_servers "$(cut -d ' ' -f 1 "$state/servers")"
+    mapfile -t servers <"$state/servers"
+    servers=("${servers[@]%% *}")
 }
 
 load_server_identity() {
@@ -214,11 +212,12 @@ save_identity() {
     put "$state/identity" 644 <<<"$cluster_id $name $role $address"
 }
 
-# Sets `servers` to the list. A server prefers itself. The other hosts spread over the servers by their names.
+# Sets `servers` to the list. A server prefers itself. The other hosts spread over the servers. Those that share
+# an invitation have one name, and clones of an image may have one machine ID or one host name.
 order_servers() { # ADDRESSES
     local sorted first i
     mapfile -t sorted < <(tr ' ' '\n' <<<"$1" | sort -u)
-    first=$(cksum <<<"$name")
+    first=$(cksum <<<"$name $HOSTNAME $(cat /etc/machine-id 2>/dev/null)")
     first=$((${first%% *} % ${#sorted[@]}))
     for i in "${!sorted[@]}"; do
         [ "${sorted[i]}" != "$address" ] || first=$i

@@ -88,19 +88,25 @@ begin_on_server() {
     load_servers_from_etcd
 }
 
+departed_s=3600
+
 # Adds SECONDS since a host was last heard to the output of list_hosts, and a line for each host that shares a name.
+# It omits those that have departed, but every name keeps a line, because its token is still valid.
 add_last_heard() { # HEARD_HOSTS
-    awk -v heard="$1" '
-        BEGIN { n = split(heard, words, "[ \n]") }
+    awk -v departed_s=$departed_s '
+        FILENAME != "-" {
+            n = ++n_heard[$1]
+            address[$1, n] = $2
+            idle[$1, n] = $3
+            if (n == 1 || $3 < idle[$1, latest[$1]]) latest[$1] = n
+            next
+        }
+        !($1 in latest) { print $0, "-"; next }
+        $2 != "host" { print $0, idle[$1, latest[$1]]; next }
         {
-            n_lines = 0
-            for (i = 1; i < n; i += 3) {
-                if (words[i] != $1 || ($2 != "host" && n_lines > 0)) continue
-                print $1, $2, ($2 == "host" ? words[i + 1] : $3), $4, words[i + 2]
-                n_lines++
-            }
-            if (n_lines == 0) print $0, "-"
-        }'
+            for (n = 1; n <= n_heard[$1]; n++)
+                if (idle[$1, n] < departed_s || n == latest[$1]) print $1, $2, address[$1, n], $4, idle[$1, n]
+        }' <(echo "$1") -
 }
 
 print_hosts_as_json() {
@@ -381,10 +387,39 @@ follow_servers() {
     apply_servers
 }
 
+# Prints a checksum of what a refresh reads and writes, with few processes. Fails if a server does not respond.
+refresh_sum() {
+    local status file files=()
+    status=$(as_host status --json) || return
+    ! runs_node || status+=$(ask_own_node status --json) || return
+    for file in "$script" "$main_config" "$etc"/conf.d/* "$client_config" "$state"/* "$resolver_dir"/*; do
+        [ ! -f "$file" ] || files+=("$file")
+    done
+    grep -oE '"(endpoint|dns_listen|(forwarded_)?domain_[0-9]+)":"[^"]*"' <<<"$status" | cksum - "${files[@]}"
+}
+
+# The time and the refresh_sum of the last refresh that found nothing to do. It expires, because the sum cannot tell
+# whether that refresh has got the same replies.
+idle_refresh=$run/idle-refresh
+idle_refresh_max_s=1800
+
+is_refresh_redundant() { # SUM
+    local since sum
+    [ -r "$idle_refresh" ] || return
+    read -r -d '' since sum <"$idle_refresh" || :
+    [ "$sum" = "$1" ] && [ $((EPOCHSECONDS - since)) -lt $idle_refresh_max_s ]
+}
+
 command_refresh() {
-    local before
+    local before sum=''
     check_operands 0 1 ADDRESS
     [[ ${operands[0]:-10.0.0.1} =~ ^$address_pattern$ ]] || usage_error "refresh: invalid address \"${operands[0]}\""
+    if [ -w "$state" ] && [ -z "${operands[*]}$with_resolver$is_dry_run" ]; then
+        load_identity
+        if [ "$role" != server ] && sum=$(refresh_sum 2>/dev/null) && is_refresh_redundant "$sum"; then
+            return
+        fi
+    fi
     begin
     load_identity
     check_resolver_options
@@ -396,6 +431,9 @@ command_refresh() {
     fi
     follow_servers
     [ "$role" != server ] || update_known_hosts 2>/dev/null || : # It needs a running node, which the rest does not.
+    if [ -n "$sum" ] && [ "$sum" = "$(refresh_sum 2>/dev/null)" ]; then
+        put "$idle_refresh" 600 <<<"$EPOCHSECONDS $sum"
+    fi
     [ "${servers[*]}" = "$before" ] || say "The servers are now ${servers[*]}."
     [ -z "$with_resolver" ] || step "point the resolver at the cluster, and verify it" enable_resolver
 }
@@ -552,7 +590,7 @@ revoke_host() { # NAME
 
 confirm_shared_removal() { # NAME
     local addresses
-    addresses=$(list_heard_hosts | awk -v name="$1" '$1 == name { print $2 }' | xargs)
+    addresses=$(list_heard_hosts | awk -v name="$1" '$1 == name { print $2 }' | paste -s -d ' ')
     [[ $addresses != *' '* ]] || confirm "These hosts share the invitation of $1, and all lose their access: $addresses"
 }
 

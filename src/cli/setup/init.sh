@@ -17,7 +17,8 @@ list_standalone_clients() {
         def is_this_host: test("^(unix:|127[.]|::1$)") or IN($own | splits(" "));
         def uses: $tokens[0][] | select(.revoked | not) | {token: .name, host: .clients[]?.address}
             | select(.host | is_this_host | not);
-        def users_of($token): uses | select(.token == $token) | .host;
+        ([uses] | group_by(.token) | INDEX(first.token)) as $uses_of |
+        def users_of($token): $uses_of[$token // ""][]?.host;
         def holders: if is_remote then .host_address // users_of(token) // "another host" else "this host" end;
         def leases: .services[]? | select(.lease and (is_of_local_agent | not))
             | {token: token, host: holders, service: .name};

@@ -28,7 +28,8 @@ grant() {
     mkdir -p "$issued"
     tokens=$(list_tokens "$1" | cut -d ' ' -f 1)
     for token in $tokens; do
-        if [[ $token =~ ^$3$token_number$ ]] && is_token "$1" "$issued/$token.token" "$token" "${@:4}"; then
+        [[ $token == "$3"* && $token =~ ^$3$token_number$ ]] || continue # The first test is much faster.
+        if is_token "$1" "$issued/$token.token" "$token" "${@:4}"; then
             cp "$issued/$token.token" "$bundle/$2"
             return
         fi
@@ -91,9 +92,10 @@ list_clients() {
     local nodes each
     nodes=$(list_nodes)
     awk '$2 != "-" && $3 != "down" { print $2 }' <<<"$nodes" | while read -r each; do
-        ask "$(endpoint "$each" "$registry_port")" admin --timeout 2s token list --json 2>/dev/null || :
+        ask "$(endpoint "$each" "$registry_port")" admin --timeout 2s token list --json 2>/dev/null ||
+            say "warning: the node at $each does not respond, so the hosts that only it has heard are missing"
     done | jq -r '.[] | select((.revoked | not) and (.name | startswith("host-"))) | .name as $token | .clients[]?
-        | "\($token | ltrimstr("host-") | sub("\\..*"; "")) \(.address) \(.idle_ms / 1000 | floor) \($token)"' |
+        | "\($token | ltrimstr("host-") | split(".")[0]) \(.address) \(.idle_ms / 1000 | floor) \($token)"' |
         sort -k 3,3n
 }
 
@@ -115,15 +117,13 @@ list_lost_instances() {
 
 # A dead host has nothing to lose. Its instances are those that need frequent renewals, while its token is not in use.
 confirm_loss_of_leases() { # TOKENS
-    local active leases token service id renew_timeout
+    local active leases
     [ -n "$1" ] || return 0
     active=$(list_clients | awk '$3 < 10 { print $4 }')
-    leases=$(list_leases | while read -r token service id renew_timeout; do
-        is_among "$token" "$1" || continue
-        if [ "$renew_timeout" = - ] || is_among "$token" "$active"; then
-            echo "  $service $id"
-        fi
-    done)
+    leases=$(list_leases | awk '
+        FILENAME == ARGV[1] { is_revoked[$1] = 1; next }
+        FILENAME == ARGV[2] { is_active[$1] = 1; next }
+        $1 in is_revoked && ($4 == "-" || $1 in is_active) { print " ", $2, $3 }' <(echo "$1") <(echo "$active") -)
     [ -z "$leases" ] || confirm "These instances will leave DNS until their host has joined with the new invitation:
 $leases"
 }

@@ -1,7 +1,9 @@
 """The functions with which `rollcall cluster` reads the state of running nodes."""
 
+import json
 import os
 import subprocess
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -42,3 +44,24 @@ def test_members_without_jq(cluster):
     c = cluster(nodes=1)
     assert evaluate(c[0], "as_host status dns --json | json_strings domain_0").stdout == "service.local\n"
     wait_until(lambda: evaluate(c[0], 'load_servers_from_node; echo "${servers[*]}"').stdout == "127.0.0.1\n")
+
+
+def test_hosts_that_share_an_invitation_spread_over_the_servers(server):
+    commands = 'name=web; for HOSTNAME in ip-10-0-1-{1..90}; do order_servers "a b c"; echo "${servers[0]}"; done'
+    counts = Counter(evaluate(server(), commands).stdout.split())
+    assert min(counts[name] for name in "abc") >= 10
+
+
+def test_list_omits_departed_hosts_but_no_name(server, tmp_path):
+    day = 86400
+    heard = [f"web 10.1.{k // 250}.{k % 250} {5 if k < 5000 else day}" for k in range(12000)]
+    heard += [f"batch 10.2.0.1 {2 * day}", f"batch 10.2.0.2 {day}", f"a 10.0.0.1 {day}"]
+    (tmp_path / "heard").write_text("\n".join(heard))
+    done = evaluate(server(), f"""
+        begin_on_server() {{ :; }}
+        list_hosts() {{ printf '%s\\n' 'a server 10.0.0.1 down' {{batch,unused,web}}' host - -'; }}
+        list_clients() {{ cat {tmp_path}/heard; }}
+        is_json=yes command_list""")
+    listed = [(host["name"], host["address"], host["idle_s"]) for host in json.loads(done.stdout)]
+    assert listed[:3] == [("a", "10.0.0.1", day), ("batch", "10.2.0.2", day), ("unused", None, None)]
+    assert [idle_s for _, _, idle_s in listed[3:]] == [5] * 5000

@@ -444,3 +444,55 @@ def test_a_restore_keeps_what_the_snapshot_lacks(boot):
     b.power_off()  # Only a's process knows b's instance now, and it must not be replaced before it has adopted it.
     a.run("rollcall cluster restore --yes /run/etcd.db")
     assert a.resolve(a, "later") == ["10.0.0.8", "10.0.0.9"]
+
+
+def count_processes(host, command):
+    """Each host numbers its own processes and threads."""
+    before, after = host.run(f"readlink /proc/self; {command}; (readlink /proc/self); :").stdout.split()
+    return int(after) - int(before) - 1
+
+
+@pytest.mark.parametrize("role", ["--host web", pytest.param("--node web={}", marks=pytest.mark.soak)])
+def test_an_idle_refresh_is_cheap_and_misses_no_change(boot, role):
+    a, b, web = boot("a", "b", "web")
+    create_servers(a)
+    web.join(a, f"invite {role.format(web.address)} --write web")
+    refresh = "rollcall-cluster refresh"
+    config = web.path(f"{web.etc}/client.conf.d/cluster.conf")
+    web.run(refresh)
+    assert count_processes(web, refresh) <= 12
+    for _ in range(2):
+        config.unlink()
+        web.run(refresh)
+        assert a.address in config.read_text()
+    b.join(a, f"invite --server b={b.address}")
+    a.run(refresh)
+    wait_until(lambda: web.run(refresh) and b.address in config.read_text())
+
+
+def copy_token(server, name, copies):
+    """Stores tokens like `name` directly in etcd, because creating them one by one would take minutes."""
+    etcdctl = "rollcall cluster etcdctl"
+    keys = server.run(f"{etcdctl} get --prefix --keys-only /rollcall/").stdout.split()
+    [key] = [key for key in keys if key.endswith(f"/{name}")]
+    value = server.run(f"{etcdctl} get --print-value-only {key}").stdout[:-1]
+    puts = [f"put {key.replace(name, copy)} " + json.dumps(re.sub("[0-9a-f]{64}", f"{k:064x}"[::-1], value))
+            for k, copy in enumerate(copies)]
+    server.run("systemctl stop rollcalld")
+    for start in range(0, len(puts), 128):
+        server.run(f"{etcdctl} txn", "\n" + "\n".join(puts[start:start + 128]) + "\n\n\n")
+    server.run("systemctl start rollcalld")
+
+
+@pytest.mark.soak
+def test_five_thousand_hosts_can_have_two_tokens_each(boot):
+    """They do while the CA is replaced."""
+    a, web = boot("a", "web")
+    create_servers(a)
+    a.run("rollcall token create sample write=" + ",".join(f"service-{k:050}" for k in range(12)))
+    copy_token(a, "sample", [f"host-h{k}{number}" for k in range(5000) for number in ("", ".2")])
+    wait_until(lambda: a.attempt("rollcall ls").returncode == 0)
+    web.join(a, "invite --host web --write web")
+    a.run("rollcall cluster remove h7")
+    assert {host["name"] for host in a.hosts()} == {"a", "web", *(f"h{k}" for k in range(5000) if k != 7)}
+    assert a.run("rollcall backup -").stdout.count('"host-h') == 10000

@@ -8,6 +8,7 @@ import pytest
 
 from certificates import ClusterCredentials
 from listing import pairs
+from resp_client import RespClient
 from source_tree import source_path
 from waiting import TIMEOUT_S, wait_until
 
@@ -87,6 +88,20 @@ def test_an_older_node_stops_the_upgrade_of_every_node(cluster, installed, unsup
     c.add("other", programs=installed)
     for node in c.nodes:
         assert f"still runs at {address(old)}." in refusal(installed, tmp_path, address(node))
+
+
+def test_the_check_works_although_many_tokens_break_the_status(cluster, installed, unsupported, tmp_path):
+    tokens = tmp_path / "tokens"
+    tokens.write_text("".join(f"host-{k} secret-{k} write=web\n" for k in range(600)))
+    tokens.chmod(0o600)
+    options = {"access.tokens": tokens, "access.anonymous": "read=*"}
+    old = cluster(nodes=0).add("old", programs=unsupported, options=options)
+    with RespClient(old.unix_path) as c:
+        for k in range(600):
+            c.call("AUTH", f"secret-{k}")
+            c.call("REGISTER", "web", "10.0.0.1", k + 1)
+        assert "out of memory" in c.call("INFO")
+    assert f"still runs at {address(old)}." in refusal(installed, tmp_path, address(old))
 
 
 def test_an_older_node_that_is_down_counts_until_it_is_forgotten(cluster, installed, tmp_path):
