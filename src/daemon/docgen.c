@@ -38,8 +38,8 @@ static const struct metric_table *const metric_tables[] = {&process_metrics,  &d
                                                            &import_metrics,   &consul_metrics,
                                                            &export_metrics,   &http_metrics,
                                                            &notify_metrics,   &certificate_metrics,
-                                                           &registry_metrics, &token_metrics,
-                                                           &service_metrics,  NULL};
+                                                           &registry_metrics, &service_metrics,
+                                                           &token_metrics,    NULL};
 
 static void write_info_fields(struct buf *out)
 {
