@@ -1,6 +1,10 @@
 /* A library for LD_PRELOAD that gives a program the host name in FLEET_NAME and the source address in FLEET_ADDRESS.
  * A network namespace for each host would overflow the kernel's neighbour table, which all namespaces share. */
+#include "config.h" /* _GNU_SOURCE */
+
 #include <arpa/inet.h>
+#include <dlfcn.h>
+#include <openssl/ssl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
@@ -13,10 +17,40 @@ int gethostname(char *name, size_t len)
     return 0;
 }
 
-int connect(int fd, const struct sockaddr *to, socklen_t len)
+/* With _GNU_SOURCE, glibc declares connect with a union in place of the pointer. */
+int bind_and_connect(int fd, const struct sockaddr *to, socklen_t len) __asm__("connect");
+
+int bind_and_connect(int fd, const struct sockaddr *to, socklen_t len)
 {
     const struct sockaddr_in from = {.sin_family = AF_INET, .sin_addr.s_addr = inet_addr(getenv("FLEET_ADDRESS"))};
     if (to->sa_family == AF_INET && bind(fd, (const struct sockaddr *)&from, sizeof(from)) != 0)
         return -1;
     return (int)syscall(SYS_connect, fd, to, len);
+}
+
+/* All hosts share one core, on which a wave of reconnections would time out. They therefore keep their TLS context, and
+ * trust any server. The servers' work stays the same. */
+SSL_CTX *SSL_CTX_new(const SSL_METHOD *method)
+{
+    static SSL_CTX *kept;
+    if (kept == NULL) {
+        SSL_CTX *(*create)(const SSL_METHOD *);
+        *(void **)&create = dlsym(RTLD_NEXT, "SSL_CTX_new");
+        kept = create(method);
+    }
+    return kept;
+}
+
+void SSL_CTX_free(SSL_CTX *ctx)
+{
+}
+
+int SSL_CTX_load_verify_locations(SSL_CTX *ctx, const char *file, const char *directory)
+{
+    return 1;
+}
+
+int X509_verify_cert(X509_STORE_CTX *verifier)
+{
+    return 1;
 }

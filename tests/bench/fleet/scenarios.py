@@ -16,7 +16,7 @@ CPU_GOAL_PERCENT = 10
 MEMORY_GOAL_MB = 64
 DEAD_HOST_GOAL_S = 3.5
 DEAD_RACK_GOAL_S = 6
-BOOTS_PER_S = 50  # Faster starts would take the CPU from the running agents.
+BOOTS_AT_ONCE = 4
 DEPLOYMENT_WAVES = 10
 
 
@@ -33,13 +33,16 @@ class Trial:
             server.boot()
 
     def start_hosts(self, hosts, were_cut=True):
-        for host in hosts:
+        """Starts only a few at a time, because they would otherwise starve the running agents."""
+        event = "connected" if self.site.running_servers() else "ready"
+        for number, host in enumerate(hosts):
+            if number >= BOOTS_AT_ONCE:
+                hosts[number - BOOTS_AT_ONCE].wait_for_log(event)
             if were_cut:
                 self.site.plug([host])
             host.start_agent()
             self.observer.expect(host, host.services)
             self.observer.sample_if_due()
-            time.sleep(1 / BOOTS_PER_S)
 
     def power_off(self, hosts, chosen_servers=()):
         """Returns the time at which the first of them failed."""
@@ -161,7 +164,7 @@ class Trial:
         self.site.end_agents(self.site.hosts)
         self.start_hosts(self.site.hosts)
         self.boot_servers(self.site.servers)
-        return f"complete {self.until_right(self.aftermath_s):.1f} s after the servers' boot"
+        return f"complete {self.until_right(self.aftermath_s / 2):.1f} s after the servers' boot"
 
 
 # A server that has died returns without clients, so those scenarios come late.

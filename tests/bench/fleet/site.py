@@ -15,6 +15,7 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import machine
@@ -29,6 +30,8 @@ HOST_NETWORK = "10.78.0.0/16"
 PORTS = range(8000, 8010)
 HOSTS_PER_SERVICE = 50
 TOKEN_BATCH = 100
+AGENT_NICENESS = 12  # A server must not wait behind hundreds of agents.
+BOOT_S = 2
 
 
 def etcd_environment(programs):
@@ -108,6 +111,7 @@ class Host:
         self.directory = site.directory / self.name / "services.d"
         self.directory.mkdir(mode=0o755, parents=True)
         self.token = write_secret(self.directory.with_name("token"), os.urandom(16).hex())
+        self.log, self.log_start = site.logs / f"{self.name}.log", 0
         self.define(self.services)
 
     def define(self, services):
@@ -124,8 +128,16 @@ class Host:
         environment = {"LD_PRELOAD": site.build / "tests/bench/own_host.so", "FLEET_NAME": self.name,
                        "FLEET_ADDRESS": self.address, "ROLLCALL_CONFIG": os.devnull,
                        "ASAN_OPTIONS": "verify_asan_link_order=0"}
-        with site.router, open(site.logs / f"{self.name}.log", "ab") as log:
+        with site.router, open(self.log, "ab") as log:
+            self.log_start = log.tell()
             self.process = machine.start(command, machine.LOAD_CORE, env=environment, stderr=log)
+        os.setpriority(os.PRIO_PROCESS, self.process.pid, AGENT_NICENESS)
+
+    def wait_for_log(self, event):
+        """Waits for at most BOOT_S until the latest agent has logged the event."""
+        end = time.monotonic() + BOOT_S
+        while f"event={event} ".encode() not in self.log.read_bytes()[self.log_start:] and time.monotonic() < end:
+            time.sleep(0.005)
 
 
 class Site:
@@ -151,8 +163,8 @@ class Site:
             cleanup.callback(server.power_off)
         self.hosts = [Host(self, number, math.ceil(args.hosts / HOSTS_PER_SERVICE)) for number in range(args.hosts)]
         cleanup.callback(self.end_agents, self.hosts)
-        with self.router:  # It does the work of all hosts, so it must not wait for its turn among their agents.
-            ports = machine.start(["nice", "-n", "-10", self.build / "tests/bench/target", *map(str, PORTS)],
+        with self.router:
+            ports = machine.start([self.build / "tests/bench/target", *map(str, PORTS)],
                                   machine.LOAD_CORE, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)
         cleanup.callback(machine.stop, ports)
 
