@@ -1,4 +1,7 @@
+#include "config.h" /* _GNU_SOURCE */
 #include "platform/net/handshakes.h"
+
+#include <poll.h>
 
 /* Called when the socket is ready. Stops watching it, and queues the handshake's next step as deferred work. */
 static void on_ready(struct ev_loop *loop, ev_io *io, int events)
@@ -18,6 +21,12 @@ void handshake_wait(const struct handshakes *s, struct handshake *h, int fd, int
 bool handshake_is_waiting(const struct handshake *h)
 {
     return h->io.active || h->slice.slices != NULL;
+}
+
+bool handshake_is_abandoned(const struct handshake *h)
+{
+    struct pollfd socket = {.fd = h->io.fd, .events = POLLRDHUP};
+    return poll(&socket, 1, 0) == 1;
 }
 
 bool handshake_cancel(struct handshake *h)

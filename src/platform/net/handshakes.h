@@ -25,6 +25,9 @@ struct handshake { /* embedded in a connection, and initially zero */
 void handshake_wait(const struct handshakes *s, struct handshake *h, int fd, int events, uint64_t source);
 /* Returns true while the handshake's next step waits for the socket or for its turn. */
 bool handshake_is_waiting(const struct handshake *h);
+/* Returns true if the client has closed the connection. Ask before the first step: a server that works for clients that
+ * have timed out never catches up with their next attempts. */
+bool handshake_is_abandoned(const struct handshake *h);
 bool handshake_cancel(struct handshake *h); /* Returns true if the handshake was waiting. */
 
 #endif

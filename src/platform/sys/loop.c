@@ -143,6 +143,8 @@ static void on_prepare(struct ev_loop *loop, struct ev_prepare *prepare, int eve
     slices_run(&t->slices[SLICES_REQUEST]);
     t->callbacks.end(t->callbacks.arg);
     slices_run(&t->slices[SLICES_OUTPUT]);
+    /* Clients that cannot connect fall silent, which causes more work, so a busy loop must not starve them. */
+    slices_match(&t->slices[SLICES_HANDSHAKE], clock_mono_ms() - t->time.mono_ms);
     slices_run(&t->slices[SLICES_HANDSHAKE]);
     uint64_t next_ms = t->callbacks.next_ms(t->callbacks.arg);
     uint64_t spent_ms = clock_mono_ms() - t->time.mono_ms;

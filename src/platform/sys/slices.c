@@ -2,7 +2,10 @@
 
 #include <time.h>
 
-#define BUDGET_US 2000 /* No further slice starts after this time. */
+#include "base/minmax.h"
+
+#define BUDGET_US    2000 /* No further slice starts after this time. */
+#define MATCH_MAX_US 50000
 
 void slices_init(struct slices *s)
 {
@@ -11,12 +14,23 @@ void slices_init(struct slices *s)
         list_init(&s->queues[i]);
 }
 
-/* Returns true if the iteration's budget is not used up. The first call in an iteration starts the budget. */
-static bool has_time(struct slices *s)
+static uint64_t mono_us(void)
 {
     struct timespec t;
     clock_gettime(CLOCK_MONOTONIC, &t);
-    uint64_t now_us = (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
+    return (uint64_t)t.tv_sec * 1000000 + (uint64_t)t.tv_nsec / 1000;
+}
+
+void slices_match(struct slices *s, uint64_t spent_ms)
+{
+    if (spent_ms * 1000 > BUDGET_US)
+        s->until_us = mono_us() + MIN(spent_ms * 1000, MATCH_MAX_US);
+}
+
+/* Returns true if the iteration's budget is not used up. The first call in an iteration starts the budget. */
+static bool has_time(struct slices *s)
+{
+    uint64_t now_us = mono_us();
     if (s->until_us == 0)
         s->until_us = now_us + BUDGET_US;
     return now_us < s->until_us;

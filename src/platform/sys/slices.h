@@ -43,6 +43,8 @@ void slices_defer(struct slices *s, struct slice *slice, void (*run)(struct slic
 bool slice_cancel(struct slice *slice); /* Returns true if the slice was waiting. */
 /* Resets the time budget. Call once at the start of each event loop iteration. */
 void slices_renew(struct slices *s);
+/* Raises this iteration's budget to the time that other work has taken, up to 50 ms. */
+void slices_match(struct slices *s, uint64_t spent_ms);
 /* Dequeues and runs up to SLICES_MAX waiting slices (pieces of deferred work), taking the queues in turn, while the
  * iteration's time budget lasts. Call once per iteration. */
 void slices_run(struct slices *s);

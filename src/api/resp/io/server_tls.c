@@ -28,6 +28,8 @@ static int advance_handshake(struct conn *c)
     if (c->tls == NULL) {
         if (c->server->tls == NULL) /* A reload has disabled TLS meanwhile. */
             return ERR_IO;
+        if (handshake_is_abandoned(&c->handshake))
+            return ERR_IO;
         if (tls_open(c->server->tls, c->io.fd, NULL, &c->tls) != 0)
             return ERR_IO;
     }

@@ -213,6 +213,17 @@ def test_handshakes_do_not_delay_renewals(server, ca, tmp_path, listener):
         sock.close()
 
 
+def test_no_handshake_for_a_client_that_has_given_up(server, options, ca):
+    s = server(options=options)
+    s.signal(signal.SIGSTOP)
+    with socket.create_connection((s.registry_host, s.registry_port), TIMEOUT_S) as sock:
+        sock.sendall(ca.client_hello())
+        sock.shutdown(socket.SHUT_WR)
+        s.signal(signal.SIGCONT)
+        with contextlib.suppress(ConnectionResetError):
+            assert sock.recv(1) == b""
+
+
 def test_binary_upgrade(server, options, ca):
     dns, registry, plain, secure = (f"127.0.0.1:{port}" for port in free_ports(4))
     s = server(dev=False, config="", dns=dns, registry=registry, http=plain,
