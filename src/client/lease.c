@@ -112,7 +112,9 @@ static enum lease_outcome on_error(struct lease *l, enum lease_request request, 
         l->may_be_on_server = request == SEND_RENEW && l->goal == LEASE_DRAINED;
         return OUTCOME_IGNORED;
     }
-    if (request == SEND_REGISTER || request == SEND_RENEW)
+    if (request == SEND_RENEW && reply_is_error(reply, LEASE_OUTAGE))
+        l->was_in_outage = true; /* Unlike REGISTER, RENEW waits neither in a busy server's queue nor for etcd. */
+    else if (request == SEND_REGISTER || request == SEND_RENEW)
         l->is_registered = false;
     if (request == SEND_RENEW && reply_is_error(reply, "BLOCKED"))
         l->is_superseded = true;
@@ -143,7 +145,9 @@ enum lease_outcome lease_on_reply(struct lease *l, enum lease_request request, c
     case SEND_REGISTER:
         return on_registered(l, reply);
     case SEND_RENEW:
-        l->is_superseded = false;
+        if (l->was_in_outage)
+            l->is_registered = false;
+        l->is_superseded = l->was_in_outage = false;
         return OUTCOME_DONE;
     case SEND_DRAIN:
         return OUTCOME_DRAINED;

@@ -16,6 +16,7 @@
 #include "model/spec/spec.h"
 
 #define LEASE_PLAN_MAX 5
+#define LEASE_OUTAGE   "UNAVAILABLE OUTAGE " /* begins a refusal if no other node would do better */
 
 enum lease_goal {
     LEASE_IDLE, /* Nothing is sent for now. */
@@ -68,6 +69,7 @@ struct lease {
     bool names_holder;            /* It is registered with `holder`, which a predecessor's instance may lack. */
     bool is_registered;           /* The server has accepted the spec on this connection. */
     bool is_superseded;           /* Another client has registered the ID. */
+    bool was_in_outage;           /* Another node may have adopted it, so REGISTER must follow the next RENEW. */
     bool has_failed;              /* A request of the latest plan that had any has failed. */
     uint64_t lease_s;             /* 0 for a permanent instance */
     enum lease_goal planned_goal; /* that of the latest plan that had requests */

@@ -1,11 +1,12 @@
 /* A round plans the requests of every lease, and sends them in pipelines. A refusal concerns one instance, and does not
  * stop the others. NOAUTH, a malformed reply, and UNAVAILABLE for all requests concern the server, so the next one is
- * tried. */
+ * tried, unless the server says that the others are no better off. */
 #include "client/lease_client.h"
 
 #include "base/clock.h"
 
-#define FLUSH_AT (CLIENT_PIPELINE / 2) /* requests */
+#define FLUSH_AT        (CLIENT_PIPELINE / 2) /* requests */
+#define OUTAGE_RETRY_MS 2000                  /* An outage refuses all clients, so none retries at once. */
 
 struct lease_round {
     struct lease_client *parent;
@@ -69,6 +70,7 @@ static void handle_reply(struct lease_round *r, struct lease *l, enum lease_requ
     struct lease_client *c = r->parent;
     enum lease_outcome outcome = lease_on_reply(l, request, reply);
     r->has_success |= reply->type != REPLY_ERROR;
+    c->is_outage |= reply_is_error(reply, LEASE_OUTAGE);
     if (outcome == OUTCOME_REGISTERED || c->heartbeat_ms == UINT64_MAX)
         c->heartbeat_ms = 0;
     if (outcome == OUTCOME_REGISTERED)
@@ -176,7 +178,7 @@ int lease_client_open(struct lease_client *c, struct err *e)
     LIST_FOR_EACH (struct lease, l, &c->leases, link)
         l->is_registered = false;
     c->due_ms = c->heartbeat_ms = 0;
-    c->is_leaving = false;
+    c->is_leaving = c->is_outage = false;
     limit_timeout(c);
     int rc = client_open(&c->client, e);
     c->has_chosen = rc != ERR_IO; /* If no server has responded, the choice was blind. */
@@ -191,7 +193,7 @@ static bool should_fail_over(const struct lease_round *r)
 {
     if (r->trouble.code != ERR_UNAVAILABLE)
         return true;
-    return !r->has_success && client_server_count(&r->parent->client) > 1;
+    return !r->has_success && !r->parent->is_outage && client_server_count(&r->parent->client) > 1;
 }
 
 int lease_client_sync(struct lease_client *c, struct err *e)
@@ -200,7 +202,7 @@ int lease_client_sync(struct lease_client *c, struct err *e)
     uint64_t started_ms = clock_mono_ms();
     bool is_renewal = started_ms >= c->due_ms;
     if (is_renewal)
-        c->has_refusal = false;
+        c->has_refusal = c->is_outage = false;
     limit_timeout(c);
     int rc = run_round(&r, is_renewal, e);
     bool was_prompt = clock_mono_ms() - started_ms < c->renew_ms / 2;
@@ -274,7 +276,9 @@ uint64_t lease_client_next_ms(const struct lease_client *c)
 void lease_client_back_off(struct lease_client *c)
 {
     uint64_t now_ms = clock_mono_ms();
-    uint64_t retry_ms = now_ms + clock_earlier(backoff_next_ms(&c->backoff), c->renew_ms);
+    bool is_staying = c->is_outage && c->client.fd >= 0;
+    uint64_t delay_ms = is_staying ? OUTAGE_RETRY_MS : backoff_next_ms(&c->backoff);
+    uint64_t retry_ms = now_ms + clock_earlier(delay_ms, c->renew_ms);
     bool awaits_renewal = c->client.fd >= 0 && c->due_ms > now_ms; /* Failed changes must not postpone it. */
     c->due_ms = awaits_renewal ? clock_earlier(c->due_ms, retry_ms) : retry_ms;
 }

@@ -53,6 +53,7 @@ struct lease_client {
     bool has_chosen;     /* client_choose_server has run since then. */
     bool is_leaving;     /* The server is unavailable, and gets only heartbeats until the next attempt. */
     bool has_refusal;    /* The server has refused a request since the latest renewal began. */
+    bool is_outage;      /* It has replied with LEASE_OUTAGE since then. */
 };
 
 /* Borrows `callbacks` and `settings`, and copies `options`. Does not connect. */

@@ -28,6 +28,7 @@ libcluster_a_SOURCES = \
 	src/cluster/membership/messages.c \
 	src/cluster/membership/messages.h \
 	src/cluster/membership/nodes.c \
+	src/cluster/membership/outage.c \
 	src/cluster/membership/private.h \
 	src/cluster/membership/session.c \
 	src/cluster/membership/timing.c \

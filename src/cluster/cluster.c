@@ -287,8 +287,10 @@ bool cluster_receive(struct cluster *c, const struct proxy_request *q)
 {
     if (q->kind == PEER_PING) {
         struct node *sender = node_find(c->membership, q->from);
-        if (sender != NULL && !node_is_self(sender))
+        if (sender != NULL && !node_is_self(sender)) {
             clock_receive(sender, q->value);
+            outage_receive(sender, q->status);
+        }
         return accepts_ping(c, q->from);
     }
     const struct node *from = node_find_or_recall(c->membership, q->from);

@@ -32,7 +32,7 @@ enum peer_kind {
     PEER_TAKEOVER, /* the same, and the receiver takes over the instance if the probe succeeds */
     PEER_VERDICT,  /* the `status` of that probe, or CHECK_NONE if it did not run; echoes `serial` and `value` */
     PEER_STATE,    /* the owner's `status` of an instance at revision `value` */
-    PEER_PING,     /* `value` is the sender's own wall clock in milliseconds, or 0 */
+    PEER_PING,     /* `value` is the sender's own wall clock in ms, or 0; a `status` says if it serves clients */
     PEER_FAILED,   /* the node `id` has not replied to the sender's ping; `value` is 1 if its host is silent */
     /* Reading etcd through a peer (cluster/store/feed.h). Bytes in `id` are in hexadecimal. */
     PEER_FIND_FEEDER, /* requests an empty response from a node that can use etcd */

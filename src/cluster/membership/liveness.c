@@ -160,6 +160,7 @@ void liveness_begin(struct membership *m, struct replica_progress replica)
         copies_update_feature_level(m);
     m->node_list.lacks_etcd = replica.lacks_etcd;
     m->node_list.is_isolated = replica.lacks_etcd && heartbeat_is_isolated(m);
+    m->node_list.is_outage_shared = outage_update(m, replica);
     m->node_list.feeder = NULL;
     if (replica.feeder != NULL)
         m->node_list.feeder = &replica.feeder->info;

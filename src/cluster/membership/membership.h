@@ -29,6 +29,8 @@ struct heartbeat {
     uint64_t unreachable_since_ms;      /* Since when the host has left connection attempts unanswered, or 0. */
     uint64_t reported_until_ms;         /* Expiry of the latest PEER_FAILED. */
     uint64_t reported_offline_until_ms; /* Expiry of the latest one that called the host offline. */
+    uint64_t stated_ms;                 /* When a ping from the node last had a status. */
+    enum check_status stated;           /* That status; see outage_own_status. */
     bool is_pending, needs_report;
     bool has_failed;         /* The latest ping got no reply. */
     bool is_offline_to_self; /* The host has ignored this node's connection attempts for longer than a pause lasts. */
@@ -177,7 +179,8 @@ bool leader_resign(struct membership *m, etcd_txn_done *done, void *arg);
 
 /* ── the wall clock ── */
 
-void clock_receive(struct node *from, uint64_t wall_ms); /* Takes note of the time in a peer's ping. */
+void clock_receive(struct node *from, uint64_t wall_ms);          /* Takes note of the time in a peer's ping. */
+void outage_receive(struct node *from, enum check_status status); /* The same for its status. */
 /* Corrects the context's wall clock, after context_begin. Returns true if the correction has changed. */
 bool clock_begin(struct membership *m);
 
@@ -185,6 +188,7 @@ bool clock_begin(struct membership *m);
 
 /* What liveness_begin needs to know of the store. */
 struct replica_progress {
+    uint64_t age_ms;   /* See cluster_store_age_ms. */
     bool is_ready;     /* The initial load is complete. */
     bool is_paused;    /* The replica may be out of date. */
     bool is_delivered; /* The registry has all events that the store has received. */

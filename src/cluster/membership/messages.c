@@ -17,8 +17,11 @@ static void request(const struct node *to, struct proxy_request q, uint32_t time
 
 void node_ping(const struct node *n, peer_done_fn *done, void *arg)
 {
-    const struct proxy_request q = {
-        .kind = PEER_PING, .service = "", .id = "", .value = n->membership->ctx->own_wall_ms};
+    const struct proxy_request q = {.kind = PEER_PING,
+                                    .service = "",
+                                    .id = "",
+                                    .value = n->membership->ctx->own_wall_ms,
+                                    .status = outage_own_status(n->membership)};
     request(n, q, PING_MS, done, arg);
 }
 

@@ -87,6 +87,11 @@ struct peer_contact {
     uint64_t isolated_ms; /* When heartbeats were last failing without a recent reply from any peer, or 0. */
 };
 
+struct outage {
+    uint64_t since_ms; /* When outage_own_status became critical. */
+    uint64_t warning_until_ms, critical_until_ms;
+};
+
 struct membership {
     struct cluster_context *ctx;
     membership_reached_fn *on_reached;
@@ -97,6 +102,7 @@ struct membership {
     struct map nodes_by_name;
     struct map copies;    /* Of struct key_copy. */
     uint64_t n_processes; /* See membership_process_count. */
+    struct outage outage;
     struct node_list node_list;
     bool is_list_dirty;                 /* The version or revision of node_list must be raised. */
     bool is_level_current;              /* node_list.feature_level reflects the copies. */
@@ -138,5 +144,12 @@ void liveness_init(struct membership *m);
 /* Sets the node's host to the IP address in "IP:PORT". A change marks the node list as outdated. */
 void node_set_host(struct node *n, const char *address);
 void node_ping(const struct node *n, peer_done_fn *done, void *arg); /* `n` must have a token. */
+
+/* ── outage.c ── */
+
+/* Returns the status for a PEER_PING: critical if this node has lately been paused, or a warning if nearly so. */
+enum check_status outage_own_status(const struct membership *m);
+/* Follows this node's pauses. Returns true if that status is critical, and its peers seem to be no better off. */
+bool outage_update(struct membership *m, struct replica_progress replica);
 
 #endif

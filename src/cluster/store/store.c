@@ -249,7 +249,8 @@ const struct store_vtable store_cluster = {
 
 struct replica_progress cluster_store_progress(const struct cluster_store *s)
 {
-    return (struct replica_progress){.is_ready = s->freshness.is_ready,
+    return (struct replica_progress){.age_ms = cluster_store_age_ms(s),
+                                     .is_ready = s->freshness.is_ready,
                                      .is_paused = s->freshness.is_paused,
                                      .is_delivered = updates_delivered(s) == s->replica.received,
                                      .lacks_etcd = feed_is_needed(s),

@@ -95,3 +95,21 @@ def test_a_dead_host_stays_out_at_a_node_whose_peer_regains_etcd_first(cluster, 
         early_link.unblock()
         late.wait_log("event=relay_started")
         stays(lambda: served(late, "web") == ["127.0.0.3", "127.0.0.4"], 2)
+
+
+def test_an_agent_stays_in_an_outage_but_leaves_a_node_that_alone_lacks_etcd(cluster, start_agent, tmp_path):
+    c = cluster(nodes=2)
+    host, port = c.etcd.endpoints.split(":")
+    put(tmp_path / "services.d", "web.json", {"name": "web", "address": "127.0.0.2", "port": 80})
+    with TcpProxy((host, int(port))) as etcd:
+        node = c.add("first", options={"etcd.endpoints": etcd.address})
+        c.etcd.members[0].pause()
+        wait_until(lambda: "OUTAGE" in node.redis_cli("RENEW", "web", "none", check=False))
+        with TcpProxy((c[0].registry_host, c[0].registry_port)) as other:
+            start_agent(None, "--server", f"{server_list(node)},{other.address}").wait_log("UNAVAILABLE OUTAGE")
+            stays(lambda: other.last_reply == b"", 3)
+            etcd.block()
+            c.etcd.members[0].resume()
+            c.wait_answer("web", ["127.0.0.2"])
+        etcd.unblock()
+        node.stop()

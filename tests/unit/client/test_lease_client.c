@@ -332,6 +332,23 @@ static void unavailable_server_is_kept_if_it_handles_something_or_is_alone(void 
     assert_false(is_connected());
 }
 
+static void server_is_kept_only_while_it_reports_an_outage(void **state)
+{
+    register_lease();
+    net_reply("RENEW", "-UNAVAILABLE OUTAGE no etcd");
+    for (int i = 0; i < 5; i++) {
+        assert_int_equal(step_when_due(), ERR_UNAVAILABLE);
+        assert_log(&net.requests, "a: RENEW web 1 HOLDER h; ");
+        lease_client_back_off(&f.client);
+    }
+    net_reply("RENEW", ":30");
+    assert_sends(step_when_due(), "a: RENEW web 1 HOLDER h; a: REGISTER web 1; ");
+    net_reply("RENEW", "-UNAVAILABLE cut off");
+    assert_int_equal(step_when_due(), ERR_UNAVAILABLE);
+    assert_int_equal(lease_client_tend(&f.client, &f.e), 0);
+    assert_false(is_connected());
+}
+
 static void lost_connection_is_reported_before_other_trouble(void **state)
 {
     add_lease();
@@ -442,6 +459,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(only_server_gets_the_whole_timeout_and_no_probe, set_up, tear_down),
         cmocka_unit_test_setup_teardown(greeting_is_awaited_for_one_interval_too, set_up, tear_down),
         cmocka_unit_test_setup_teardown(trouble_with_a_server_selects_the_next, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(server_is_kept_only_while_it_reports_an_outage, set_up, tear_down),
         cmocka_unit_test_setup_teardown(unavailable_server_is_kept_if_it_handles_something_or_is_alone, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(lost_connection_is_reported_before_other_trouble, set_up, tear_down),

@@ -35,9 +35,24 @@
 #define REPORT_WAIT_MS 2000  /* An agent sends newer results to another node after 2.5 s. */
 #define WAIT_MS        5000  /* Maximum queueing time of a request. By then the client has probably timed out. */
 
-static const char paused_message[] = "this node has lost contact with the cluster; try again, or use another node";
-static const char sync_failed_message[] =
-    "cannot read the latest changes from the store; the request was not applied, try again";
+static bool is_outage_shared(const struct registry *r)
+{
+    return r->nodes != NULL && r->nodes->is_outage_shared;
+}
+
+const char *proxy_paused_message(const struct registry *r)
+{
+    if (is_outage_shared(r)) /* Clients recognize the first word. */
+        return "OUTAGE this node has lost contact with etcd, and knows of no node that has it; try again";
+    return "this node has lost contact with the cluster; try again, or use another node";
+}
+
+static const char *sync_failed_message(const struct registry *r)
+{
+    if (is_outage_shared(r))
+        return proxy_paused_message(r);
+    return "cannot read the latest changes from the store; the request was not applied, try again";
+}
 
 /* ── starting operations ── */
 
@@ -192,7 +207,7 @@ static int start_paused(struct registry *r, struct op *op, uint64_t now_ms, stru
     if (entry_is_registered(e))
         note_refused_renewal(op, now_ms);
     if (op->cause != OP_REPORT || !entry_is_registered(e))
-        return reject(r, op, ERR_UNAVAILABLE, paused_message, out);
+        return reject(r, op, ERR_UNAVAILABLE, proxy_paused_message(r), out);
     bool is_first_attempt = !op->is_proxied && op->n_tries == 0;
     if (e->pub.remote_owner != NULL && is_first_attempt && !has_waited_too_long(op, now_ms)) {
         op_persist(r, op, STORE_PROXY, out);
@@ -201,7 +216,7 @@ static int start_paused(struct registry *r, struct op *op, uint64_t now_ms, stru
     int rc = report_apply(op, now_ms);
     if (rc != 0)
         return rc;
-    return reject(r, op, ERR_UNAVAILABLE, paused_message, out);
+    return reject(r, op, ERR_UNAVAILABLE, proxy_paused_message(r), out);
 }
 
 int proxy_op_start(struct registry *r, struct op *op, uint64_t now_ms, struct effects *out)
@@ -274,10 +289,10 @@ static bool handle_owner_reply(struct registry *r, struct op *op, const struct s
     return false;
 }
 
-static const char *failure_message(const struct op *op, const struct store_update *update)
+static const char *failure_message(const struct registry *r, const struct op *op, const struct store_update *update)
 {
     if (op->kind == STORE_SYNC)
-        return sync_failed_message;
+        return sync_failed_message(r);
     if (update->kind == UPDATE_OUTCOME_UNKNOWN)
         return "the store did not confirm the write, which may have been applied or may be applied later; try again";
     if (op->cause == OP_REPORT)
@@ -301,7 +316,7 @@ static void handle_failure(struct registry *r, const struct op *op, const struct
         if (op->cause == OP_REPORT && op->kind == STORE_PUT)
             (void)!report_apply(op, now_ms);
     }
-    reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", failure_message(op, update));
+    reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", failure_message(r, op, update));
 }
 
 /* Completes the checks of an instance that this node has taken over. If it already ran them for the owner
@@ -419,7 +434,7 @@ int sync_event(struct registry *r, const struct event *ev, struct effects *out)
         return 0;
     }
     if (r->is_paused) {
-        reply_error(r, out, ev->request, ERR_UNAVAILABLE, "%s", paused_message);
+        reply_error(r, out, ev->request, ERR_UNAVAILABLE, "%s", proxy_paused_message(r));
         return 0;
     }
     struct op *op;
@@ -436,7 +451,7 @@ void sync_complete(struct registry *r, struct op *op, const struct store_update 
     if (update->kind == UPDATE_DONE)
         reply_ok(r, out, op->request);
     else
-        reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", sync_failed_message);
+        reply_error(r, out, op->request, ERR_UNAVAILABLE, "%s", sync_failed_message(r));
     op_free(r, op);
 }
 

@@ -4,6 +4,9 @@
 
 #include "model/registry/write/op.h"
 
+/* Returns the text with which a paused node refuses a request. It says whether to try another node. */
+const char *proxy_paused_message(const struct registry *r);
+
 /* Starts an operation on a cluster node, and takes ownership of `op` unless it returns ERR_NOMEM. A request is
  * rejected, waits for the replica to catch up, or starts as on a standalone server (request_start). A renewal of
  * another node's instance is proxied to that node, or takes the instance over. OP_ADOPT and OP_STRAND handle an

@@ -21,6 +21,7 @@
 #include "base/minmax.h"
 #include "base/must.h"
 #include "model/registry/change.h"
+#include "model/registry/cluster/proxy.h"
 #include "model/registry/emit.h"
 #include "model/registry/override/apply.h"
 #include "model/registry/token/request.h"
@@ -153,7 +154,7 @@ static const char *refusal_of(const struct registry *r, const struct setting_wri
     if (!r->options.is_shared)
         return NULL;
     if (r->is_paused)
-        return "this node has lost contact with the cluster; try again, or use another node";
+        return proxy_paused_message(r);
     if (w->n_conflicts > CONFLICTS_MAX)
         return "other nodes keep changing this setting; try again";
     if (now_ms - w->since_ms > WAIT_MS)

@@ -1,0 +1,60 @@
+/* Decides whether the clients of a paused node could do better at another one ("Clients during an outage" in
+ * docs/design/lease-protocol.md). Each ping states how well etcd has lately served its sender. */
+#include "cluster/membership/private.h"
+
+#define STATEMENT_MS 2500 /* What a ping states counts for this long. */
+#define STEADY_MS    3000 /* The nodes resume at different times, and the first must not attract all clients. */
+
+enum check_status outage_own_status(const struct membership *m)
+{
+    if (m->ctx->now_ms < m->outage.critical_until_ms)
+        return CHECK_CRITICAL;
+    return m->ctx->now_ms < m->outage.warning_until_ms ? CHECK_WARNING : CHECK_PASSING;
+}
+
+void outage_receive(struct node *from, enum check_status status)
+{
+    if (status == CHECK_NONE)
+        return;
+    from->heartbeat.stated_ms = from->membership->ctx->now_ms;
+    from->heartbeat.stated = status;
+}
+
+/* A peer that misses pings but still sends its own is only busy. */
+static bool has_statement(const struct membership *m, const struct heartbeat *peer)
+{
+    bool is_lost = peer->has_failed && peer->stated_ms < m->outage.since_ms;
+    return !is_lost && m->ctx->now_ms < peer->stated_ms + STATEMENT_MS;
+}
+
+static bool may_do_better(const struct membership *m, const struct heartbeat *peer, bool is_feeder)
+{
+    bool is_lasting = m->ctx->now_ms >= m->outage.since_ms + m->ctx->options.session_ms / 2;
+    /* A failed peer may be beyond a partition. But its death may also have caused a short election in etcd. */
+    if (!has_statement(m, peer))
+        return is_feeder || (peer->has_failed && is_lasting);
+    if (peer->stated == CHECK_WARNING)
+        return is_lasting;
+    /* If etcd had stalled for all nodes, the peer would have found it slow by then. */
+    return peer->stated == CHECK_PASSING && peer->stated_ms >= m->outage.since_ms + m->ctx->staleness_ms / 4;
+}
+
+bool outage_update(struct membership *m, struct replica_progress replica)
+{
+    uint64_t now_ms = m->ctx->now_ms;
+    if (outage_own_status(m) != CHECK_CRITICAL)
+        m->outage.since_ms = now_ms;
+    if (replica.age_ms > m->ctx->staleness_ms * 2 / 3)
+        m->outage.warning_until_ms = now_ms + STEADY_MS;
+    if (replica.is_paused)
+        m->outage.critical_until_ms = now_ms + STEADY_MS;
+    if (outage_own_status(m) != CHECK_CRITICAL)
+        return false;
+    bool has_witness = false;
+    LIST_FOR_EACH (const struct node, n, &m->nodes, link) {
+        if (may_do_better(m, &n->heartbeat, n == replica.feeder))
+            return false;
+        has_witness |= has_statement(m, &n->heartbeat);
+    }
+    return has_witness;
+}
