@@ -116,6 +116,8 @@ StartLimitIntervalSec=0
 Type=exec
 # Keeps a member from forcing an election when it returns after a partition.
 Environment=ETCD_PRE_VOTE=true
+# etcd keeps the transactions since its last snapshot in memory, and the default before 3.6 is 100,000.
+Environment=ETCD_SNAPSHOT_COUNT=5000
 EnvironmentFile=$etcd_environment
 EnvironmentFile=$etcd_bootstrap
 EnvironmentFile=-$etcd_once
