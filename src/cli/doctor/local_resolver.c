@@ -20,21 +20,26 @@ static bool is_refused(const struct doctor *d, const char *domain)
     struct dns_response r;
     if (doctor_query(d, (struct dns_query){.name = domain, .type = DNS_SOA}, &r, NULL) != 0)
         return false;
-    bool is_refusal = strcmp(r.status, "REFUSED") == 0;
+    bool is_refusal = r.ede == EDE_PROHIBITED;
     dns_response_fini(&r);
     return is_refusal;
 }
 
-/* Warns of each domain in these rows of INFO that the text of RESOLVER_ROUTES lacks. */
+/* Compares the domains in these rows of INFO with the text of RESOLVER_ROUTES. */
 static void check_routes(struct doctor *d, const char *routes, const char *rows)
 {
     char domain[DOCTOR_NAME_MAX], line[DOCTOR_NAME_MAX + sizeof("\ndomain \n")];
     for (unsigned i = 0; server_info_row(buf_cstr(&d->info), rows, i, domain, sizeof(domain)); i++) {
         snprintf(line, sizeof(line), "\ndomain %s\n", domain);
-        if (strcasestr(routes, line) != NULL || is_refused(d, domain))
+        bool has_route = strcasestr(routes, line) != NULL;
+        bool needs_route = !is_refused(d, domain);
+        if (has_route == needs_route)
             continue;
         buf_puts(&d->advice, "Run `sudo rollcall resolver enable` again.\n");
-        doctor_report(d, DOCTOR_WARNING, "the local resolver does not send the domain %s to the servers", domain);
+        if (has_route)
+            doctor_report(d, DOCTOR_ERROR, "the local resolver sends the domain %s to servers that refuse it", domain);
+        else
+            doctor_report(d, DOCTOR_WARNING, "the local resolver does not send the domain %s to the servers", domain);
     }
 }
 

@@ -15,7 +15,7 @@ state=$etc/cluster
 stamps=$state/applied # see when_changed
 script=$(readlink -f "$0")
 bin=${script%/*}
-PATH=$bin:$PATH:@sbindir@
+PATH=$bin:$PATH:@sbindir@:/usr/sbin:/sbin
 unset "${!ROLLCALLD_OPT_@}" "${!ETCDCTL_@}"
 
 subject=cluster

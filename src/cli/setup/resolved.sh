@@ -11,7 +11,7 @@ resolved_needs_reload=$resolver_dir/needs-reload # It outlasts an interrupted ru
 # Prints the operator's values of a key in resolved.conf and its drop-ins, on one line. An empty one resets the list.
 resolved_setting() { # KEY
     systemd-analyze cat-config systemd/resolved.conf | awk -F '[ \t]*=[ \t]*' -v key="$1" '
-        /^# \/.*\.conf/ { is_ours = /rollcall/ }
+        /^# \/.*\.conf/ { is_ours = /\/zz-rollcall(_resolver)?\.conf/ }
         !is_ours && $1 ~ "^[ \t]*" key "$" { all = $2 == "" ? "" : all " " $2 }
         END { print all }' | xargs
 }
@@ -55,7 +55,7 @@ list_sources() { # LINKS
     } | plain_servers | sed '/^$/d' | sort -u
 }
 
-# The local resolver reads one list for all links of systemd-networkd, so any of them counts.
+# With hidden links, the local resolver would read one list for all those of systemd-networkd, so any of them counts.
 has_several_sources() {
     if [ -n "$(resolved_setting DNS)" ] && is_among '~.' "$(resolved_setting Domains)"; then
         return 1 # All names go to the global servers.

@@ -67,6 +67,7 @@ responds_on_bridge() (
         return 0
     exec 8>/run/$probe.lock
     flock 8
+    trap 'ip link delete rollcall-probe; ip netns delete rollcall-probe' EXIT
     ip netns delete $probe 2>/dev/null || :
     ip netns add $probe
     # A bridge may borrow the lowest MAC address of its ports, and a change of it stalls the containers.
@@ -74,11 +75,7 @@ responds_on_bridge() (
     ip -n $probe address add "${broadcast%.*}.$((${broadcast##*.} - 1))/${gateway#*/}" dev eth0
     ip -n $probe link set eth0 up
     ip -n $probe route add default via "${gateway%/*}"
-    local status=0
-    responds "${container_addresses[0]}" ip netns exec $probe || status=1
-    ip link delete $probe
-    ip netns delete $probe
-    return $status
+    responds "${container_addresses[0]}" ip netns exec $probe
 )
 
 # Whatever the host masquerades gets responses, so the rules must not match its neighbours.
@@ -95,12 +92,13 @@ report_blocked_bridge() { # BRIDGE
         "  nft insert rule inet filter forward iifname rollcall0 oifname $1 accept" \
         "  nft insert rule ip nat postrouting ip saddr $subnet oifname rollcall0 masquerade" \
         "Also add the rules to the firewall's configuration, or containers lose DNS at its next start."
+    [ -e "$loopback_flag" ] || echo "  Without $loopback_address, each other bridge needs such rules too."
 }
 
 check_firewall() {
     local bridge
     [ $EUID -eq 0 ] && responds "${container_addresses[0]}" || return 0
-    for bridge in docker0 podman0 cni-podman0; do
+    for bridge in docker0 podman0; do # Podman's older CNI masquerades only real containers, and so cannot be probed.
         responds_on_bridge $bridge || report_blocked_bridge $bridge
     done
     if iptables -t nat -C POSTROUTING -o rollcall0 -j MASQUERADE >/dev/null 2>&1; then
@@ -113,7 +111,7 @@ check_firewall() {
 
 list_own_servers() {
     without_block "$resolv_conf" | awk '$1 == "nameserver" { print $2 }'
-    without_block "$resolved_drop_in" | awk '$1 == "nameserver" { print $2 }'
+    [ ! -e "$resolved_drop_in" ] || list_sources "$(list_default_links)"
 }
 
 list_servers_on_this_host() {

@@ -169,8 +169,8 @@ static void on_drop_in_line(char *line, void *arg)
     add_addresses_after(RESOLV_OWN_SERVER_MARK "nameserver ", line, &marks->global);
 }
 
-/* Turns the list of systemd-resolved into the servers for which the local resolver stands in: the global ones, or
- * else those of the links. */
+/* Turns the list of systemd-resolved into the servers for which the local resolver stands in: the global ones, and
+ * then those of the links, unless the global ones are the only source. */
 static void select_replaced_servers(struct server_list *list)
 {
     struct resolved_marks marks = {.is_marked = false};
@@ -182,10 +182,11 @@ static void select_replaced_servers(struct server_list *list)
     for (size_t i = 0; i < list->n; i++)
         if (!resolv_conf_is_local_resolver(&list->servers[i]))
             server_list_add(&links, &list->servers[i]);
-    if (marks.global.n > 0)
-        *list = marks.global;
-    else if (links.n > 0)
-        *list = links;
+    struct server_list replaced = marks.global;
+    if (replaced.n == 0 || !marks.hides_links)
+        server_list_add_all(&replaced, &links);
+    if (replaced.n > 0)
+        *list = replaced;
 }
 
 /* systemd-resolved is bypassed because it sends us queries for many names besides our domains. Using it as an upstream

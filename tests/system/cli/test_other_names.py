@@ -139,6 +139,12 @@ def test_other_names_resolve_as_before(site, kind):
     assert outcomes(site) == before
 
 
+def test_containers_pass_over_a_dead_global_server(site):
+    site.start_resolved(f"DNS={HOST}\nDomains=~lab.example")
+    site.host.run(ENABLE)
+    assert site.host.run("dig +short @169.254.80.53 wiki.corp.example") == "10.99.0.1\n"
+
+
 # ── refusals ──
 
 @pytest.mark.parametrize("options", ["", f"--server={ROUTER}"], ids=["alone", "beside another upstream"])
@@ -154,6 +160,10 @@ def test_a_dnsmasq_that_reads_resolv_conf_is_refused(site, options):
     assert re.match("error: dnsmasq.*\n.*no-resolv", site.complaints())
     assert "stays enabled" in refusal(site)
     assert site.resolves(WEB, WEB_ADDRESS)
+
+    site.list_servers("127.0.0.1", ROUTER)
+    assert "no-resolv" in site.host.refusal(ENABLE)
+    site.host.run("getent hosts printer.lan; getent hosts wiki")
 
 
 def test_dns_over_tls_is_refused(site):
@@ -254,6 +264,16 @@ def test_the_doctor_notices_a_missing_domain_and_an_old_set_up(site):
     site.host.run(ENABLE)
     assert site.complaints() == ""
     assert site.resolves("web.service.internal", WEB_ADDRESS) and site.resolves("scope.lab.example", "10.98.0.1")
+
+
+def test_a_route_follows_the_servers_access_list(site):
+    site.start_server(f"[forward refused.example.com]\nupstreams = {ROUTER}\n"
+                      f"[forward corp.example]\nupstreams = {ROUTER}\n")
+    assert "stays with" not in site.host.run(f"{ENABLE} 2>&1")
+    other_subnet(site)
+    assert "corp.example to servers that refuse it" in site.complaints()
+    assert "corp.example stays with" in site.host.run(f"{ENABLE} 2>&1")
+    assert site.resolves("wiki", "10.99.0.1")
 
 
 def test_the_doctor_notices_a_new_source_of_name_servers(site):
