@@ -42,8 +42,9 @@ static bool may_do_better(const struct membership *m, const struct heartbeat *pe
 bool outage_update(struct membership *m, struct replica_progress replica)
 {
     uint64_t now_ms = m->ctx->now_ms;
-    if (outage_own_status(m) != CHECK_CRITICAL)
+    if (!m->outage.was_paused)
         m->outage.since_ms = now_ms;
+    m->outage.was_paused = replica.is_paused;
     if (replica.age_ms > m->ctx->staleness_ms * 2 / 3)
         m->outage.warning_until_ms = now_ms + STEADY_MS;
     if (replica.is_paused)

@@ -88,8 +88,9 @@ struct peer_contact {
 };
 
 struct outage {
-    uint64_t since_ms; /* When outage_own_status became critical. */
+    uint64_t since_ms; /* When the current pause began, or now if there is none. */
     uint64_t warning_until_ms, critical_until_ms;
+    bool was_paused;
 };
 
 struct membership {
