@@ -106,7 +106,7 @@ struct command_client {
     uint8_t address_len; /* 4 for IPv4, 16 for IPv6, or 0 for a Unix socket */
     uint8_t address[16];
     uint32_t auth_failures;
-    uint64_t heartbeat_key;  /* from suspicions_client_key, or 0 before the first HEARTBEAT */
+    uint64_t heartbeat_key;  /* from registry_client_key, or 0 before the first HEARTBEAT */
     struct watch *watch;     /* owned; NULL unless WATCH or SUBSCRIBE is active */
     struct listing *listing; /* owned; an unfinished LIST reply that must precede other output, or NULL */
     char name[CLIENT_NAME_MAX];

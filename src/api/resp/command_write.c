@@ -217,8 +217,9 @@ enum command_outcome command_heartbeat(struct command_call *call)
 {
     char keeper[KEEPER_MAX + 1];
     const struct command_server *s = call->server;
-    call->client->heartbeat_key = suspicions_client_key(s->suspicions, own_host(call, keeper), call->argv[1].text);
-    resp_int(&call->reply, suspicions_heartbeat(s->suspicions, call->client->heartbeat_key, s->time->now_ms));
+    call->client->heartbeat_key = registry_client_key(s->registry, own_host(call, keeper), call->argv[1].text);
+    struct host_client *client = registry_client(s->registry, call->client->heartbeat_key);
+    resp_int(&call->reply, suspicions_heartbeat(s->suspicions, client, s->time->now_ms));
     return COMMAND_REPLIED;
 }
 

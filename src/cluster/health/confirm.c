@@ -584,8 +584,14 @@ void confirm_probe(struct confirmer *c, const struct node *from, const struct pr
     const struct instance *i = registry_find(c->registry, q->service, q->id);
     const struct check_spec *spec = i != NULL ? find_check(i, q->value) : NULL;
     const char *text = spec != NULL ? spec->text : NULL;
-    if (i != NULL && q->value == PORT_FINGERPRINT && spec_has_keeper(i->spec))
+    const struct host_client *client = i != NULL ? instance_client(i) : NULL;
+    if (client != NULL && q->value == PORT_FINGERPRINT) {
+        if (suspicions_hear(client)) { /* This node will notice by itself if the host is dead. */
+            send_verdict(c, from, q, CHECK_PASSING);
+            return;
+        }
         text = PORT_PROBE;
+    }
     if (text == NULL || !start_probe(c, i, text, (struct peer_probe){.from = from, .request = *q}))
         send_verdict(c, from, q, CHECK_NONE);
 }

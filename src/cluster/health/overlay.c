@@ -23,6 +23,7 @@
 #define REFRESH_MS        2000
 #define CURRENT_MS        5000 /* A report outranks this node's probes for this long, so one repetition may be lost. */
 #define PAUSE_MS          500  /* A shorter pause, such as a resync at startup, starts no probes. */
+#define SEARCH_MS         8000 /* The clients of a failed node have moved within this time. */
 #define SLICE             2000 /* Instances scanned per event loop iteration. */
 #define UNANSWERED_MAX    4096 /* The scan waits at this many messages, to leave room for proxied renewals. */
 
@@ -49,6 +50,7 @@ struct overlay {
     uint64_t settled_ms;      /* When owners and adopters will have written the results of the latest outage. */
     uint64_t scan_ms;         /* When the next scan is due. */
     uint64_t refresh_ms;      /* When the next scan that repeats all reports is due. */
+    uint64_t search_ms;       /* When search_dead_hosts may next act. */
 
     /* The current or latest scan. */
     struct registry_cursor cursor;
@@ -131,7 +133,7 @@ static bool is_suspected_with_owner(const struct overlay *o, const struct instan
 {
     if (i->remote_owner == NULL || !stand_in_is_needed_for(owner_of(o, i)))
         return false;
-    return suspicions_include(core_suspicions(o->deps.core), i) && !instance_has_only_standbys(i);
+    return suspicions_include(i) && !instance_has_only_standbys(i);
 }
 
 /* Grades what this node knows itself. */
@@ -416,9 +418,6 @@ static bool is_judged_here(const struct overlay *o, const struct instance *i)
 static void visit(struct overlay *o, struct instance *i)
 {
     if (i->remote_owner != NULL) {
-        const struct node *owner = owner_of(o, i);
-        if (stand_in_is_needed_for(owner))
-            suspicions_owner_failed(core_suspicions(o->deps.core), i, owner->heartbeat.failing_since_ms);
         if (silent_clients_missed_restart(&o->clients, i))
             forget_results(o, i);
         stand_ins_update(&o->stand_ins, i);
@@ -448,9 +447,24 @@ static void scan_step(struct overlay *o, struct confirmer *confirmer)
     o->scan_ms = context_schedule_in(o->ctx, SCAN_MS);
 }
 
+/* Hosts may have died together with a node, which alone heard their heartbeats. The search is repeated while the live
+ * ones move to other nodes, because the machines of a rack do not fail at the same instant. */
+static void search_dead_hosts(struct overlay *o)
+{
+    uint64_t now_ms = o->ctx->now_ms;
+    LIST_FOR_EACH (const struct node, n, membership_nodes(o->deps.membership), link) {
+        bool has_just_failed = n->heartbeat.has_failed && now_ms < n->heartbeat.failing_since_ms + SEARCH_MS;
+        if (has_just_failed && stand_in_is_needed_for(n) && now_ms >= o->search_ms) {
+            suspicions_node_failed(core_suspicions(o->deps.core));
+            o->search_ms = now_ms + REFRESH_MS;
+        }
+    }
+}
+
 void overlay_begin(struct overlay *o, struct confirmer *confirmer)
 {
     observe_store(o);
+    search_dead_hosts(o);
     if (!o->is_scanning) {
         if (!needs_scan(o))
             return;

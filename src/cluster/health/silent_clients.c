@@ -62,9 +62,9 @@ void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64
     s->until_ms = s->deps->time->now_ms;
     if (!was_listening)
         forget_clients(s);
-    else if (s->hearing.has_several_hosts && !s->hearing.hears_any)
+    else if (!s->hears_any && registry_silent_counts(core_deps(s->deps->core)->registry).n_remote >= 2)
         s->blind_ms = s->until_ms;
-    s->hearing = (struct hearing){.first_host = 0};
+    s->hears_any = false;
     s->has_etcd = !lacks_etcd;
     bool was_deaf = was_listening && s->is_deaf; /* A session does not make up for what it has missed. */
     s->is_deaf = is_full && (was_deaf || !node_has_session(node_of_info(s->deps->membership, NULL)));
@@ -168,17 +168,6 @@ void silent_clients_receive(struct silent_clients *s, const struct instance *i)
     c->replied_ms = 0;
 }
 
-static void count_client(struct silent_clients *s, const struct instance *i, bool is_heard)
-{
-    if (!spec_has_keeper(i->spec) || !keeper_host_is_remote(spec_keeper_host(i->spec)))
-        return;
-    uint64_t host = context_hash(s->deps->ctx, spec_keeper_host(i->spec));
-    if (s->hearing.first_host == 0)
-        s->hearing.first_host = host;
-    s->hearing.has_several_hosts |= host != s->hearing.first_host;
-    s->hearing.hears_any |= is_heard;
-}
-
 /* An etcd member without a quorum can replace the local snapshot during the outage. That is no sign of life. */
 static void follow_initial_load(struct silent_clients *s, const struct instance *i)
 {
@@ -211,8 +200,9 @@ void silent_clients_update(struct silent_clients *s, struct instance *i)
     bool is_heard = !is_quiet(s, c, i) && (c->was_heard || !i->is_silent);
     if (s->is_deaf && c->port == SIGN_SUCCESS) /* All clients may use other nodes, so a port must stand in. */
         is_heard = true;
-    if (i->drains == 0 && !i->is_host_drained)
-        count_client(s, i, is_heard);
+    const struct host_client *client = instance_client(i);
+    if (client != NULL && client->host->is_remote && !instance_is_drained(i))
+        s->hears_any |= is_heard;
 }
 
 bool silent_clients_know(const struct silent_clients *s, const struct instance *i)

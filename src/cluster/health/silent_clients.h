@@ -10,11 +10,6 @@
 
 struct confirmer;
 
-struct hearing {         /* What one scan finds out about the clients on other hosts. */
-    uint64_t first_host; /* A hash, or 0. */
-    bool has_several_hosts, hears_any;
-};
-
 /* Times are on the lease clock, which does not count a stall of this node. */
 struct silent_clients {
     const struct shared_health_deps *deps;
@@ -26,7 +21,7 @@ struct silent_clients {
     uint64_t until_ms;     /* When this node last listened. */
     uint64_t settled_ms;   /* When the evidence from that time is dropped. */
     uint64_t blind_ms;     /* When it last had several remote clients and heard none, or 0. */
-    struct hearing hearing;
+    bool hears_any;        /* The current scan has found a remote client that is heard. */
 };
 
 void silent_clients_fini(struct silent_clients *s);

@@ -63,7 +63,7 @@ int core_new(const struct core_deps *deps, const struct core_callbacks *callback
         return ERR_NOMEM;
     effects_init(&c->queue);
     c->queue.items = malloc(QUEUE_MIN * sizeof(*c->queue.items));
-    if (c->queue.items == NULL || suspicions_new(deps->seed, &c->suspicions) != 0) {
+    if (c->queue.items == NULL || suspicions_new(deps->seed, deps->store_vtable->is_shared, &c->suspicions) != 0) {
         core_free(c);
         return ERR_NOMEM;
     }

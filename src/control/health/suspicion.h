@@ -1,17 +1,18 @@
 /* Notices within two seconds that the host of a kept instance (the attribute KEEPER) has died. Performs no I/O and
  * reads no clock.
  *
- *     late heartbeat ──► burst of SYNs to each instance's port ──► none is answered, and a peer agrees ──► suspected
+ *     late heartbeat ──► burst of SYNs to each of its addresses ──► none is answered, and a peer agrees ──► suspected
  *
  * A late heartbeat is only a reason to probe, because it also follows from a stalled process or a lost packet. A kernel
  * answers a SYN even while every process is stalled. A firewall may drop it, so a port must have answered this node
- * before; it is probed once when the instance is up. Any answer or heartbeat ends the suspicion.
+ * before; a few of each address are probed once for that. Any answer or heartbeat ends the suspicion.
  *
  * Control thread only; `now_ms` must be monotonic. See "Dead hosts" in docs/design/health.md. */
 #ifndef CONTROL_HEALTH_SUSPICION_H
 #define CONTROL_HEALTH_SUSPICION_H
 
 #include "control/health/scheduler.h"
+#include "model/registry/host.h"
 
 #define SUSPICION_SYN_MS 400 /* The wait for the answer to one SYN. A host that is further away is never suspected. */
 
@@ -30,22 +31,21 @@ struct suspicion_task {
     uint64_t key;         /* For suspicions_confirm. */
 };
 
-/* `seed` seeds the hashes. Returns 0 or ERR_NOMEM. */
-int suspicions_new(uint64_t seed, struct suspicions **out) MUST_CHECK;
+/* `seed` seeds the hashes. `is_clustered` prepares for suspicions_node_failed. Returns 0 or ERR_NOMEM. */
+int suspicions_new(uint64_t seed, bool is_clustered, struct suspicions **out) MUST_CHECK;
 void suspicions_free(struct suspicions *s); /* Does not access instances. Accepts NULL. */
 /* Follows an EFFECT_CHANGE. If memory runs out, the instance cannot be suspected until its next change. */
 void suspicions_change(struct suspicions *s, const struct registry_change *change);
 
-/* Identifies the client whose instances have this KEEPER and HOLDER. */
-uint64_t suspicions_client_key(const struct suspicions *s, const char *keeper, const char *holder);
-/* Notes a heartbeat. Returns the milliseconds until the next one is due, which grow if this node has many clients. */
-uint32_t suspicions_heartbeat(struct suspicions *s, uint64_t client_key, uint64_t now_ms);
+/* Notes a heartbeat. Returns the milliseconds until the next one is due, which grow if this node has many clients.
+ * Here and in the next function, `client` is NULL for one without instances. */
+uint32_t suspicions_heartbeat(struct suspicions *s, struct host_client *client, uint64_t now_ms);
 /* Notes that the connection of the heartbeats has been closed, which a dead host does not do. */
-void suspicions_disconnected(struct suspicions *s, uint64_t client_key);
-/* Treats the failure of the instance's owner as a late heartbeat if the client runs on that node's host, where no other
- * node hears it. Does nothing if `failure`, which identifies that failure, is the same as in the previous call. */
-void suspicions_owner_failed(struct suspicions *s, const struct instance *i, uint64_t failure);
-bool suspicions_include(const struct suspicions *s, const struct instance *i);
+void suspicions_disconnected(struct suspicions *s, const struct host_client *client);
+/* Treats every client that this node does not hear as late, because it may have used another node that has failed. */
+void suspicions_node_failed(struct suspicions *s);
+bool suspicions_hear(const struct host_client *client); /* Its heartbeats reach this node on time. */
+bool suspicions_include(const struct instance *i);
 
 /* Returns true and fills `out` if there is something to do now. Carry it out before the registry changes. */
 bool suspicions_next_task(struct suspicions *s, uint64_t now_ms, struct suspicion_task *out);

@@ -233,8 +233,7 @@ void entry_set_spec(struct registry *r, struct entry *e, struct instance_spec *s
     storage_charge(&r->accounts, service, spec);
     storage_release(&r->accounts, service, r->dead_spec);
     e->pub.is_silent = spec != NULL && spec_is_silent(spec);
-    hosts_count(r, e->pub.service, spec, e->pub.state, 1);
-    hosts_count(r, e->pub.service, r->dead_spec, e->pub.state, -1);
+    hosts_set_spec(r, &e->pub, r->dead_spec);
 }
 
 void entry_discard(struct registry *r, struct entry *e)
@@ -282,6 +281,7 @@ void entry_free(struct entry *e)
 {
     checks_free(e->pub.checks);
     spec_unref(e->pub.spec);
+    free(e->pub.kept);
     free(e);
 }
 
@@ -351,8 +351,7 @@ void entry_set_verdict(struct registry *r, struct entry *e, struct verdict verdi
     e->pub.finding = verdict_of(state, verdict.finding).finding;
     e->pub.stored_finding = verdict.finding;
     e->pub.evidence = e->pub.stored_evidence = verdict_complete(&e->pub, verdict).evidence;
-    hosts_count(r, e->pub.service, e->pub.spec, state, 1);
-    hosts_count(r, e->pub.service, e->pub.spec, old, -1);
+    hosts_set_state(r, &e->pub, old);
     count_health(e, 1);
     service_choose(r, e->pub.service);
     count_failure(&e->pub);

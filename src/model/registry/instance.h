@@ -157,6 +157,7 @@ struct instance {
     /* Lease expiry including slack, or UINT64_MAX if permanent. After DEREGISTER with HOLD, the end of the block. */
     uint64_t deadline_ms;
     struct instance_checks *checks; /* May be NULL if there are no checks or another node runs them. */
+    struct kept_instance *kept;     /* See model/registry/host.h. NULL unless it has had a KEEPER. */
     /* The node that owns the lease, or NULL for this node. With a remote owner, deadline_ms is UINT64_MAX. */
     struct node_info *remote_owner;
     void *publish;          /* Private to the publisher, which clears it when the instance is removed. */

@@ -171,16 +171,6 @@ void registry_set_names(struct registry *r, registry_names_fn *fn, const void *a
 /* Sets the nodes of the cluster, whose feature level limits what is stored. The list is borrowed, and may be NULL. */
 void registry_set_nodes(struct registry *r, const struct node_list *nodes);
 
-struct silent_counts {
-    uint32_t n_hosts, n_silent; /* of the hosts whose clients keep instances registered */
-    bool is_mass;               /* Most of them, and at least two, are silent. */
-};
-struct silent_counts registry_silent_counts(const struct registry *r);
-/* Calls `report`, which must not change the registry, for each host that has a silent client, or may have had one at
- * the previous call. Call it regularly, because it also frees the hosts that have no instance. */
-typedef void host_report_fn(void *arg, const char *host, bool is_silent, uint32_t n_instances);
-void registry_report_hosts(struct registry *r, host_report_fn *report, void *arg);
-
 /* Processes one event and appends its effects to `out`, which the caller clears. Each event with a nonzero request ID
  * gets exactly one EFFECT_REPLY; an invalid request gets an error reply and does not fail the step.
  *

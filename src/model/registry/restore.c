@@ -69,7 +69,7 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
     char tags[CHECK_TAGS_SIZE];
     int rc = effects_reserve(out, 1, 0);
     if (rc == 0)
-        rc = hosts_prepare(r, rec->spec);
+        rc = hosts_prepare(r, &e->pub, rec->spec);
     if (rc == 0)
         rc = checks_alloc(rec->spec, &checks);
     if (rc != 0)

@@ -95,7 +95,7 @@ def test_only_the_token_with_many_clients_is_told_to_slow_down(server, tmp_path)
         return pipeline.execute()
 
     many, few = next_heartbeats_ms("many-secret-123", 1000), next_heartbeats_ms("few-secret-1234", 1)
-    assert many[0] < 1000 and many[-1] > 2000 and few[0] < 1000
+    assert many[0] < 1000 and 1500 < many[-1] < 2500 and few[0] < 1000
 
 
 @pytest.mark.extended
@@ -146,3 +146,17 @@ def test_a_cluster_needs_two_witnesses_and_notices_the_host_of_a_server(site):
     site.hosts.cut(0)
     site.expect_suspicion(0, [second, third])
     stays(lambda: site.serves(0, nodes=[second, third]), 12)  # Another node adopts the instance meanwhile.
+
+
+@pytest.mark.extended
+def test_a_rack_dies_with_the_server_that_its_agents_use(site):
+    site.start_cluster()
+    first, *others = site.nodes
+    for number in 3, 4:
+        site.add(number, "agent", [first])
+    site.add(1, "agent", others)
+    site.settle()
+    site.hosts.cut(0)
+    site.hosts.cut(3)
+    site.expect_suspicion(3, others)
+    stays(lambda: site.serves(3, nodes=others), 7)  # Host 4 has lost only its server.

@@ -109,7 +109,7 @@ void conn_release(struct conn *conn)
     struct protocol_server *c = conn->server;
 
     if (conn->client.heartbeat_key != 0)
-        suspicions_disconnected(c->shared.suspicions, conn->client.heartbeat_key);
+        suspicions_disconnected(c->shared.suspicions, registry_client(c->shared.registry, conn->client.heartbeat_key));
     release_slot(conn);
 }
 

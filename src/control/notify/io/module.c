@@ -424,13 +424,15 @@ static void check_local_store(struct alerting *n)
     alerting_report(n, &(struct condition){.subject = "store file", .severity = SEVERITY_CRITICAL, .reason = damage});
 }
 
-static void report_host(void *arg, const char *host, bool is_silent, uint32_t n_instances)
+static void report_host(void *arg, const struct client_host *host)
 {
     char subject[sizeof("host ") + KEEPER_MAX];
-    snprintf(subject, sizeof(subject), "host %s", host);
-    struct condition c = {
-        .subject = subject, .severity = SEVERITY_WARNING, .is_cluster_wide = true, .is_removed = n_instances == 0};
-    if (is_silent)
+    snprintf(subject, sizeof(subject), "host %s", host->address);
+    struct condition c = {.subject = subject,
+                          .severity = SEVERITY_WARNING,
+                          .is_cluster_wide = true,
+                          .is_removed = host->n_instances == 0};
+    if (host->n_silent > 0)
         c.reason = "its agent or a client has stopped renewing; its instances stay only in names that need them";
     alerting_report(arg, &c);
 }

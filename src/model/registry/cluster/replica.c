@@ -292,7 +292,7 @@ static int update_prepare(struct registry *r, struct entry *e, const struct stor
     bool is_revived = i->state == STATE_LOST && rec->state != STATE_LOST;
     bool needs_lease = is_new_spec || is_revived || i->remote_owner != NULL;
     out->starts_lease = rec->remote_owner == NULL && needs_lease;
-    int rc = hosts_prepare(r, rec->spec);
+    int rc = hosts_prepare(r, &out->entry->pub, rec->spec);
     if (rc != 0 || !out->starts_lease)
         return rc;
     return checks_alloc(rec->spec, &out->checks);

@@ -4,31 +4,24 @@
 #include <string.h>
 
 #include "base/hash.h"
+#include "base/text/cstr.h"
 #include "model/registry/private.h"
 
 #define CLAIMS     4096
 #define BACKLOG_MS 1000 /* The instances of a few hosts are marked as silent well within this time. */
-
-struct client_host {
-    struct map_node node;
-    struct list reportable;
-    uint32_t n_instances, n_silent;
-    bool is_gone; /* Its last instance left while most hosts were silent. It still counts towards that majority. */
-    bool is_remote;
-    char name[];
-};
 
 struct claim {
     uint64_t endpoint, holder; /* hashes */
     uint64_t at_ms;
 };
 
-/* ── counting ── */
+/* ── records ── */
 
 static int hosts_init(struct client_hosts *h)
 {
     if (h->claims != NULL)
         return 0;
+    list_init(&h->unused);
     list_init(&h->reportable);
     h->claims = calloc(CLAIMS, sizeof(*h->claims));
     return h->claims != NULL ? 0 : ERR_NOMEM;
@@ -36,37 +29,108 @@ static int hosts_init(struct client_hosts *h)
 
 void hosts_fini(struct client_hosts *h)
 {
-    MAP_FOR_EACH_SAFE (struct client_host, host, &h->by_name, node)
+    MAP_FOR_EACH_SAFE (struct client_host, host, &h->by_address, node)
         free(host);
-    map_fini(&h->by_name);
+    MAP_FOR_EACH_SAFE (struct host_client, client, &h->clients, node)
+        free(client);
+    map_fini(&h->by_address);
+    map_fini(&h->clients);
     free(h->claims);
 }
 
-/* Returns the host, which is created if necessary, or NULL if memory runs out. */
-static struct client_host *host_get(struct registry *r, const char *name)
+struct client_host *registry_host(const struct registry *r, const char *address)
 {
-    if (hosts_init(&r->hosts) != 0)
-        return NULL;
-    uint64_t hash = hash_text(name, r->key);
-    MAP_FOR_EACH_HASH (struct client_host, host, &r->hosts.by_name, node, hash)
-        if (strcmp(host->name, name) == 0)
-            return host;
-    struct client_host *host = calloc(1, sizeof(*host) + strlen(name) + 1);
+    return map_entry(map_first(&r->hosts.by_address, hash_text(address, r->key)), offsetof(struct client_host, node));
+}
+
+uint64_t registry_client_key(const struct registry *r, const char *keeper, const char *holder)
+{
+    return hash_text(keeper, hash_text(cstr_or_empty(holder), r->key));
+}
+
+struct host_client *registry_client(const struct registry *r, uint64_t key)
+{
+    return map_entry(map_first(&r->hosts.clients, key), offsetof(struct host_client, node));
+}
+
+/* Returns the host, which is created if necessary, or NULL if memory runs out. */
+static struct client_host *host_get(struct registry *r, const char *address)
+{
+    struct client_host *host = registry_host(r, address);
+    if (host != NULL || hosts_init(&r->hosts) != 0)
+        return host;
+    host = calloc(1, sizeof(*host) + strlen(address) + 1);
     if (host == NULL)
         return NULL;
-    strcpy(host->name, name);
-    host->is_remote = keeper_host_is_remote(name);
+    strcpy(host->address, address);
+    host->is_remote = keeper_host_is_remote(address);
+    list_init(&host->clients);
     list_push(&r->hosts.reportable, &host->reportable);
-    map_insert(&r->hosts.by_name, &host->node, hash);
+    map_insert(&r->hosts.by_address, &host->node, hash_text(address, r->key));
     return host;
 }
 
-int hosts_prepare(struct registry *r, const struct instance_spec *d)
+/* Likewise for the client that `d` names. Also allocates i->kept. */
+static struct host_client *client_get(struct registry *r, struct instance *i, const struct instance_spec *d)
 {
-    if (spec_has_keeper(d) && host_get(r, spec_keeper_host(d)) == NULL)
+    if (i->kept == NULL)
+        i->kept = calloc(1, sizeof(*i->kept));
+    if (i->kept == NULL)
+        return NULL;
+    uint64_t key = registry_client_key(r, attribute_text(d, ATTRIBUTE_KEEPER), attribute_text(d, ATTRIBUTE_HOLDER));
+    struct host_client *client = registry_client(r, key);
+    if (client != NULL)
+        return client;
+    struct client_host *host = host_get(r, spec_keeper_host(d));
+    client = host != NULL ? calloc(1, sizeof(*client)) : NULL;
+    if (client == NULL)
+        return NULL;
+    client->host = host;
+    list_init(&client->instances);
+    list_push(&host->clients, &client->in_host);
+    list_push(&r->hosts.unused, &client->unused);
+    map_insert(&r->hosts.clients, &client->node, key);
+    return client;
+}
+
+int hosts_prepare(struct registry *r, struct instance *i, const struct instance_spec *d)
+{
+    if (spec_has_keeper(d) && client_get(r, i, d) == NULL)
         return ERR_NOMEM;
     return 0;
 }
+
+static void set_client(struct client_hosts *h, struct instance *i, struct host_client *client)
+{
+    struct host_client *old = i->kept->client;
+    if (old != NULL) {
+        list_remove(&i->kept->in_client);
+        if (list_is_empty(&old->instances))
+            list_push(&h->unused, &old->unused);
+    }
+    i->kept->instance = i;
+    i->kept->client = client;
+    if (client != NULL) {
+        list_remove(&client->unused);
+        list_push(&client->instances, &i->kept->in_client);
+    }
+}
+
+static void free_unused_clients(struct client_hosts *h)
+{
+    LIST_FOR_EACH_SAFE (struct host_client, client, &h->unused, unused) {
+        if (client->watch != NULL)
+            continue;
+        list_remove(&client->unused);
+        list_remove(&client->in_host);
+        if (list_is_empty(&client->host->clients))
+            list_move(&h->reportable, &client->host->reportable);
+        map_remove(&h->clients, &client->node);
+        free(client);
+    }
+}
+
+/* ── counting ── */
 
 /* Adds the host to the totals, or with a `change` of -1 takes it out. */
 static void count_host(struct client_hosts *h, const struct client_host *host, int change)
@@ -74,7 +138,7 @@ static void count_host(struct client_hosts *h, const struct client_host *host, i
     if (host->n_instances == 0 && !host->is_gone)
         return;
     h->n_hosts += (uint32_t)change;
-    bool is_silent = host->n_silent >= host->n_instances;
+    bool is_silent = host_is_silent(host);
     if (is_silent)
         h->n_silent += (uint32_t)change;
     if (host->is_remote)
@@ -85,36 +149,51 @@ static void count_host(struct client_hosts *h, const struct client_host *host, i
         h->n_gone += (uint32_t)change;
 }
 
-static void add(uint32_t *n, int change)
-{
-    if (change > 0 || *n > 0) /* The instance may not have been counted, for lack of memory. */
-        *n += (uint32_t)change;
-}
+/* What an instance adds to the counts, before or after a change. */
+struct contribution {
+    struct host_client *client; /* If NULL, it adds nothing. */
+    const struct instance_spec *spec;
+    enum instance_state state;
+};
 
-void hosts_count(struct registry *r, struct service *s, const struct instance_spec *d, enum instance_state state,
-                 int change)
+static void count_instance(struct registry *r, struct service *s, struct contribution c, int change)
 {
-    bool has_lease = state != STATE_NONE && state != STATE_LOST;
-    bool is_drained = state == STATE_DRAINING || state == STATE_MAINTENANCE;
-    if (!has_lease || is_drained)
+    bool has_lease = c.state != STATE_NONE && c.state != STATE_LOST;
+    bool is_drained = c.state == STATE_DRAINING || c.state == STATE_MAINTENANCE;
+    if (c.client == NULL || !has_lease || is_drained)
         return;
-    if (d == NULL || !spec_has_keeper(d))
-        return;
-    if (spec_is_silent(d) && instance_state_is_healthy(state))
-        add(&s->n_silent, change);
+    bool is_silent = spec_is_silent(c.spec);
+    if (is_silent && instance_state_is_healthy(c.state))
+        s->n_silent += (uint32_t)change;
     struct client_hosts *h = &r->hosts;
-    struct client_host *host = host_get(r, spec_keeper_host(d));
-    if (host == NULL)
-        return;
-    bool is_silent_with_most = spec_is_silent(d) && registry_silent_counts(r).is_mass;
+    struct client_host *host = c.client->host;
+    bool is_silent_with_most = is_silent && registry_silent_counts(r).is_mass;
     count_host(h, host, -1);
-    add(&host->n_instances, change);
-    if (spec_is_silent(d))
-        add(&host->n_silent, change);
+    host->n_instances += (uint32_t)change;
+    if (is_silent)
+        host->n_silent += (uint32_t)change;
     host->is_gone = host->n_instances == 0 && is_silent_with_most;
     count_host(h, host, 1);
     if (host->n_silent > 0 || host->n_instances == 0)
         list_move(&h->reportable, &host->reportable);
+}
+
+void hosts_set_spec(struct registry *r, struct instance *i, const struct instance_spec *old)
+{
+    struct host_client *client = NULL;
+    if (i->spec != NULL && spec_has_keeper(i->spec))
+        client = client_get(r, i, i->spec);
+    if (i->kept == NULL)
+        return;
+    count_instance(r, i->service, (struct contribution){client, i->spec, i->state}, 1);
+    count_instance(r, i->service, (struct contribution){i->kept->client, old, i->state}, -1);
+    set_client(&r->hosts, i, client);
+}
+
+void hosts_set_state(struct registry *r, const struct instance *i, enum instance_state old)
+{
+    count_instance(r, i->service, (struct contribution){instance_client(i), i->spec, i->state}, 1);
+    count_instance(r, i->service, (struct contribution){instance_client(i), i->spec, old}, -1);
 }
 
 struct silent_counts registry_silent_counts(const struct registry *r)
@@ -122,7 +201,8 @@ struct silent_counts registry_silent_counts(const struct registry *r)
     const struct client_hosts *h = &r->hosts;
     bool is_majority = h->n_silent >= 2 && 2 * h->n_silent > h->n_hosts;
     bool is_mass = is_majority && h->n_silent > h->n_gone; /* It ends with the last silent instance. */
-    return (struct silent_counts){.n_hosts = h->n_hosts, .n_silent = h->n_silent, .is_mass = is_mass};
+    return (struct silent_counts){
+        .n_hosts = h->n_hosts, .n_silent = h->n_silent, .n_remote = h->n_remote, .is_mass = is_mass};
 }
 
 bool hosts_are_all_silent(const struct client_hosts *h)
@@ -142,18 +222,22 @@ void registry_report_hosts(struct registry *r, host_report_fn *report, void *arg
     struct client_hosts *h = &r->hosts;
     if (h->claims == NULL)
         return;
+    free_unused_clients(h);
     bool is_mass = registry_silent_counts(r).is_mass;
     LIST_FOR_EACH_SAFE (struct client_host, host, &h->reportable, reportable) {
         if (host->is_gone && is_mass)
             continue;
-        report(arg, host->name, host->n_silent > 0, host->n_instances);
+        report(arg, host);
         if (host->n_silent > 0)
             continue;
         list_remove(&host->reportable);
         if (host->n_instances > 0)
             continue;
         count_host(h, host, -1);
-        map_remove(&h->by_name, &host->node);
+        host->is_gone = false;
+        if (!list_is_empty(&host->clients))
+            continue;
+        map_remove(&h->by_address, &host->node);
         free(host);
     }
 }

@@ -1,18 +1,15 @@
-/* Counts the hosts whose clients keep instances registered (the attribute KEEPER), and those that are silent. Every
- * node of a cluster gets the same counts from its replica. Drained instances do not count, because their host may be
- * off on purpose. */
+/* Maintains the records of model/registry/host.h, and derives from them whether the server is blind. */
 #ifndef MODEL_REGISTRY_LEASE_HOSTS_H
 #define MODEL_REGISTRY_LEASE_HOSTS_H
 
-#include "model/registry/instance.h"
-
-struct registry;
+#include "model/registry/host.h"
 
 /* Start with zeros. */
 struct client_hosts {
-    struct map by_name;                 /* Initialized on first use, like the other members. */
-    struct list reportable;             /* The hosts that are new, silent or unused, or were at the last report. */
-    struct claim *claims;               /* A lossy table of the latest registration at each address and port. */
+    struct map by_address, clients;
+    struct list unused;     /* The clients without instances. Initialized on first use, like the next two. */
+    struct list reportable; /* The hosts that are new, silent or unused, or were at the last report. */
+    struct claim *claims;   /* A lossy table of the latest registration at each address and port. */
     uint32_t n_hosts, n_silent, n_gone; /* Each includes the next. */
     uint32_t n_remote, n_remote_silent; /* The first two, without the hosts of the servers. */
     uint32_t n_writes;                  /* Silent marks that the store has yet to commit. */
@@ -20,12 +17,12 @@ struct client_hosts {
     uint64_t blind_ms;                  /* When hosts_observe last found the server blind, or 0. */
 };
 
-/* Allocates what hosts_count needs for the spec, until the next registry_report_hosts. Returns 0 or ERR_NOMEM. */
-int hosts_prepare(struct registry *r, const struct instance_spec *d) MUST_CHECK;
-/* Counts an instance of the service with this spec, which may be NULL, and this state, at its host and in the service's
- * n_silent. A `change` of -1 undoes that. If memory runs out, the host is not counted. */
-void hosts_count(struct registry *r, struct service *s, const struct instance_spec *d, enum instance_state state,
-                 int change);
+/* Allocates what hosts_set_spec needs for `d`, until the next registry_report_hosts. Returns 0 or ERR_NOMEM. */
+int hosts_prepare(struct registry *r, struct instance *i, const struct instance_spec *d) MUST_CHECK;
+/* Moves an instance that has got a new spec, or none, to its client. `old` may be NULL. If memory runs out, it has no
+ * client until its next spec. Both functions also update the service's n_silent. */
+void hosts_set_spec(struct registry *r, struct instance *i, const struct instance_spec *old);
+void hosts_set_state(struct registry *r, const struct instance *i, enum instance_state old);
 void hosts_fini(struct client_hosts *h);
 
 bool hosts_are_all_silent(const struct client_hosts *h); /* There are several remote hosts, and none is heard. */

@@ -37,7 +37,7 @@ int put_prepare(struct registry *r, struct op *op, uint64_t now_ms)
         return rc;
     spec_unref(op->spec);
     op->spec = tagged;
-    rc = hosts_prepare(r, op->spec);
+    rc = hosts_prepare(r, &e->pub, op->spec);
     if (rc == 0)
         rc = checks_alloc(op->spec, &op->checks);
     if (rc != 0)

@@ -25,3 +25,5 @@ tests_unit_control_health_test_persistent_SOURCES = tests/unit/control/health/te
 	$(virtual_timers)
 tests_unit_control_health_test_persistent_LDADD = $(IO_LIBS) $(CMOCKA_LIBS)
 tests_unit_control_health_test_persistent_LDFLAGS = $(WRAP_HEAP) $(WRAP_TIMERS)
+tests_unit_control_health_test_suspicion_SOURCES = tests/unit/control/health/test_suspicion.c $(heap) $(registry_fixture)
+tests_unit_control_health_test_suspicion_LDFLAGS = $(WRAP_HEAP)

@@ -1,103 +1,171 @@
-/* Tests what tests/sim/test_names.c cannot show: an instance whose client runs on the host of another node, and the
- * SYNs that an instance receives. */
+/* Tests what tests/sim/test_names.c cannot show: the SYNs that hosts receive, and fleets, on virtual time. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
+#include <stdio.h>
 
 #include <cmocka.h>
 
 #include "control/health/suspicion.h"
+#include "tests/lib/c/registry_fixture.h"
+
+#define NONE 0
+#define ALL  UINT16_MAX
 
 static const struct probe_result answered = {.status = CHECK_PASSING};
 static const struct probe_result unanswered = {.status = CHECK_CRITICAL, .kind = FAILURE_TIMEOUT};
 
-static struct {
-    struct suspicions *suspicions;
-    struct service service;
-    struct node_info owner;
-    struct instance instance;
-    uint64_t now_ms;
-} f;
+static struct registry_fixture f;
+static struct suspicions *suspicions;
+static unsigned n_raised;
 
-static void report_change(void)
+static void on_change(const struct registry_change *change)
 {
-    suspicions_change(f.suspicions, &(struct registry_change){.instance = &f.instance});
+    suspicions_change(suspicions, change);
 }
 
-/* Runs for two seconds, in which the port and the peers give this result. Returns the number of SYNs. */
-static unsigned run(const struct probe_result *result)
+/* Registers ports from 1 upwards at an address, for the agent of a host that has its own token. */
+static const struct instance *keep(unsigned host, unsigned address, unsigned n_ports)
+{
+    char id[32], line[256];
+    for (unsigned port = 1; port <= n_ports; port++) {
+        snprintf(id, sizeof(id), "i%u-%u", address, port);
+        snprintf(line, sizeof(line),
+                 "register web %s 10.0.%u.%u %u ttl=30s renew_timeout=10 holder=a author=remote:t%u keeper=t%u@h%u", id,
+                 address / 256, address % 256, port, host, host, host);
+        registry_fixture_command(&f, line);
+    }
+    return registry_find(f.registry, "web", id);
+}
+
+/* Lets time pass, in which the ports up to `last_open` answer, and peers get no answer. Returns the number of SYNs. */
+static unsigned run(unsigned ms, unsigned last_open)
 {
     struct suspicion_task task;
     unsigned n_syns = 0;
-    for (uint64_t end_ms = f.now_ms + 2000; f.now_ms < end_ms; f.now_ms++) {
-        if (!suspicions_next_task(f.suspicions, f.now_ms, &task))
-            continue;
-        if (task.action == SUSPICION_ASK_PEERS)
-            suspicions_confirm(f.suspicions, task.key, result == &answered);
-        if (task.action != SUSPICION_PROBE)
-            continue;
-        suspicions_probe_done(f.suspicions, task.job.probe, result);
-        n_syns++;
+    for (uint64_t end_ms = f.now_ms + ms; f.now_ms < end_ms; f.now_ms++) {
+        while (suspicions_next_task(suspicions, f.now_ms, &task)) {
+            n_raised += task.action == SUSPICION_RAISE;
+            if (task.action == SUSPICION_ASK_PEERS)
+                suspicions_confirm(suspicions, task.key, false);
+            if (task.action != SUSPICION_PROBE)
+                continue;
+            suspicions_probe_done(suspicions, task.job.probe,
+                                  task.job.spec->port <= last_open ? &answered : &unanswered);
+            n_syns++;
+        }
     }
     return n_syns;
 }
 
+static void beat(const struct instance *i)
+{
+    suspicions_heartbeat(suspicions, instance_client(i), f.now_ms);
+}
+
 static int set_up(void **state)
 {
-    const struct spec_input in = {
-        .address = "10.0.0.2", .port = "80", .renew_timeout = "10", .holder = "agent", .keeper = "app@node2"};
-    f.service.name = "web";
-    f.instance = (struct instance){.service = &f.service, .remote_owner = &f.owner, .state = STATE_PASSING};
-    assert_int_equal(spec_new(&in, &spec_default_limits, &f.instance.spec, NULL), 0);
-    assert_int_equal(suspicions_new(1, &f.suspicions), 0);
-    report_change();
-    assert_int_equal(run(&answered), 1);
-    return 0;
+    registry_fixture_init(&f);
+    f.change = on_change;
+    n_raised = 0;
+    return suspicions_new(1, true, &suspicions);
 }
 
 static int tear_down(void **state)
 {
-    suspicions_free(f.suspicions);
-    spec_unref(f.instance.spec);
+    suspicions_free(suspicions);
+    registry_fixture_fini(&f);
     return 0;
 }
 
-static void a_live_host_gets_one_syn_for_each_failure_of_its_server(void **state)
+static void a_live_host_gets_one_syn_when_a_node_fails_unless_it_is_heard(void **state)
 {
-    report_change();
-    assert_int_equal(run(&answered), 0);
-    suspicions_owner_failed(f.suspicions, &f.instance, 1);
-    assert_int_equal(run(&answered), 1);
-    suspicions_owner_failed(f.suspicions, &f.instance, 1);
-    assert_int_equal(run(&answered), 0);
+    const struct instance *i = keep(1, 1, 10);
+    assert_int_equal(run(2000, ALL), 3);
+    suspicions_node_failed(suspicions);
+    assert_int_equal(run(2000, ALL), 1);
+    beat(i);
+    suspicions_node_failed(suspicions);
+    assert_int_equal(run(500, ALL), 0);
 }
 
 static void only_an_answer_ends_a_suspicion(void **state)
 {
-    suspicions_owner_failed(f.suspicions, &f.instance, 1);
-    run(&unanswered);
-    report_change(); /* The instance is still up, because the overlay has yet to see the suspicion. */
-    assert_true(suspicions_include(f.suspicions, &f.instance));
-    run(&answered);
-    assert_false(suspicions_include(f.suspicions, &f.instance));
+    const struct instance *i = keep(1, 1, 10);
+    run(2000, ALL);
+    suspicions_node_failed(suspicions);
+    run(2000, NONE);
+    on_change(&(struct registry_change){.instance = i->kept->instance}); /* The overlay has yet to see the suspicion. */
+    assert_true(suspicions_include(i));
+    run(2000, ALL);
+    assert_false(suspicions_include(i));
 }
 
 static void a_client_that_disconnects_is_not_late(void **state)
 {
-    uint64_t client = suspicions_client_key(f.suspicions, "app@node2", "agent");
-    suspicions_heartbeat(f.suspicions, client, f.now_ms);
-    assert_int_equal(run(&answered), 1);
-    suspicions_heartbeat(f.suspicions, client, f.now_ms);
-    suspicions_disconnected(f.suspicions, client);
-    assert_int_equal(run(&answered), 0);
+    const struct instance *i = keep(1, 1, 1);
+    run(2000, ALL);
+    beat(i);
+    assert_int_equal(run(2000, ALL), 1);
+    beat(i);
+    suspicions_disconnected(suspicions, instance_client(i));
+    assert_int_equal(run(2000, ALL), 0);
 }
+
+static void one_port_that_answers_speaks_for_its_address(void **state)
+{
+    const struct instance *i = keep(1, 1, 10);
+    run(2000, ALL);
+    for (unsigned k = 0; k < 3; k++) {
+        beat(i);
+        run(3000, 1);
+    }
+    assert_int_equal(n_raised, 0);
+}
+
+static void an_address_that_has_never_answered_is_not_suspected(void **state)
+{
+    beat(keep(1, 1, 2));
+    run(10000, NONE);
+    suspicions_node_failed(suspicions);
+    assert_int_equal(run(10000, NONE), 0);
+    assert_int_equal(n_raised, 0);
+}
+
+static void a_rack_is_suspected_within_two_seconds(void **state)
+{
+    for (unsigned host = 1; host <= 333; host++)
+        keep(host, host, 10);
+    run(2000, ALL);
+    suspicions_node_failed(suspicions);
+    run(2000, NONE);
+    assert_int_equal(n_raised, 3330);
+}
+
+static void a_token_with_6000_instances_delays_no_other(void **state)
+{
+    for (unsigned address = 2; address <= 6001; address++)
+        keep(2, address, 1);
+    const struct instance *i = keep(1, 1, 1);
+    run(4000, ALL);
+    beat(i);
+    suspicions_node_failed(suspicions);
+    run(1500, NONE);
+    assert_true(suspicions_include(i));
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(a_live_host_gets_one_syn_for_each_failure_of_its_server, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(only_an_answer_ends_a_suspicion, set_up, tear_down),
-        cmocka_unit_test_setup_teardown(a_client_that_disconnects_is_not_late, set_up, tear_down),
+        TEST(a_live_host_gets_one_syn_when_a_node_fails_unless_it_is_heard),
+        TEST(only_an_answer_ends_a_suspicion),
+        TEST(a_client_that_disconnects_is_not_late),
+        TEST(one_port_that_answers_speaks_for_its_address),
+        TEST(an_address_that_has_never_answered_is_not_suspected),
+        TEST(a_rack_is_suspected_within_two_seconds),
+        TEST(a_token_with_6000_instances_delays_no_other),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "model/registry/host.h"
 #include "model/registry/served.h"
 #include "model/spec/attribute.h"
 #include "tests/lib/c/heap.h"
@@ -117,9 +118,9 @@ static void port_is_probed_only_if_that_adds_evidence(void **state)
 
 /* ── hosts ── */
 
-static void print_host(void *arg, const char *host, bool is_silent, uint32_t n_instances)
+static void print_host(void *arg, const struct client_host *host)
 {
-    buf_printf(arg, "; %s %s %u", host, is_silent ? "silent" : "heard", n_instances);
+    buf_printf(arg, "; %s %s %u", host->address, host->n_silent > 0 ? "silent" : "heard", host->n_instances);
 }
 
 /* Returns the counts of the hosts, followed by a report. */
