@@ -16,7 +16,7 @@ static void write_alert(struct writer *w, const struct render_context *context, 
     writer_open_map(w, NULL);
     alert_event_write(w, event);
     writer_number(w, "age_ms", now_us > alert->began_us ? (now_us - alert->began_us) / US_PER_MS : 0);
-    writer_bool(w, "gone", alert_is_loss(context->alerts, alert));
+    writer_bool(w, "gone", alert_is_loss(context->alerts, alert) || host_alert_is_gone(context->alerts, alert));
     writer_bool(w, "silenced", alert->is_silenced);
     writer_text(w, "author", event->spec != NULL ? spec_author(event->spec) : NULL);
     writer_close_map(w);
@@ -25,6 +25,8 @@ static void write_alert(struct writer *w, const struct render_context *context, 
 static bool is_shown(const struct render_context *context, const struct alert *alert, const char *pattern)
 {
     const char *service = alert->newest->event.service;
+    if (alert->host != NULL && strcmp(pattern, "*") == 0 && is_shown(context, alert->host, pattern))
+        return false;
     return alert_is_active(alert) && notify_matches(pattern, cstr_or_empty(service)) &&
            access_allows(context->client, RIGHT_READ, service);
 }

@@ -29,7 +29,8 @@ static void write_table(const struct reply *alerts, struct buf *out)
     }
     screen_table_end(&t, out);
     if (has_gone)
-        buf_puts(out, "\ngone: no longer registered; if it will not return, run `rollcall alerts dismiss SERVICE`\n");
+        buf_puts(out, "\ngone: no longer registered; if it will not return, run `rollcall alerts dismiss SERVICE`,\n"
+                      "or for a host `rollcall alerts dismiss '*' ADDRESS`\n");
 }
 
 static int dismiss_alerts(struct cli *cli, const char *service, const char *instance)

@@ -111,8 +111,8 @@ list_leases() {
 # Prints TOKEN SERVICE ID for each instance that is gone and still has an alert.
 # A failure only leaves those alerts open, so it must not prevent a revocation.
 list_lost_instances() {
-    as_admin alerts --json 2>/dev/null |
-        jq -r "$jq_authors"'.[] | select(.gone and .id) | "\(token) \(.service) \(.id)"' || :
+    as_admin alerts '**' --json 2>/dev/null |
+        jq -r "$jq_authors"'.[] | select(.gone and .service and .id) | "\(token) \(.service) \(.id)"' || :
 }
 
 # A dead host has nothing to lose. Its instances are those that need frequent renewals, while its token is not in use.

@@ -19,6 +19,7 @@ libnotify_a_SOURCES = \
 	src/control/notify/formats.c \
 	src/control/notify/history.c \
 	src/control/notify/history.h \
+	src/control/notify/host_alert.c \
 	src/control/notify/judge.c \
 	src/control/notify/message.c \
 	src/control/notify/message.h \

@@ -251,6 +251,7 @@ struct alert *update_alert(struct alert_tracker *tracker, struct alert *alert, s
         alert->n_expected = update->event.n_served + 1;
     if (update->n_crashes > 0)
         note_crash(table, alert, update->n_crashes, update->event.wall_us);
+    host_alert_merge(tracker, alert, update->spec != NULL ? update->spec : alert->newest->spec, update->event.wall_us);
     return alert;
 }
 
@@ -354,6 +355,10 @@ static void verify_loss(struct alert_tracker *tracker, const struct occasion *o,
 static void verify_alert(struct alert_tracker *tracker, struct alert *alert, uint64_t wall_us)
 {
     const struct alert_event *saved = &alert->newest->event;
+    if (alert_event_host(saved) != NULL) {
+        alert_tracker_judge_host(tracker, alert_event_host(saved), wall_us);
+        return;
+    }
     if (saved->service == NULL) {
         alerts_remove(&tracker->alerts, alert); /* a self-check would have reported the fault again if it persisted */
         return;
@@ -466,6 +471,8 @@ void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us)
         if (event->service != NULL)
             recall_alert(tracker, event, wall_us);
     }
+    LIST_FOR_EACH (struct alert, alert, &tracker->alerts.unverified, unverified)
+        host_alert_merge(tracker, alert, alert->newest->spec, wall_us);
     recall_crashes(tracker);
     /* The restart has ended the timing of outages, and a last resort may not change again for a day. */
     const struct registry *r = tracker->registry;

@@ -11,6 +11,7 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "base/text/ascii.h"
 #include "model/registry/registry.h"
 
 /* The numbers are stored, so a new kind goes last. */
@@ -85,7 +86,16 @@ void alert_tracker_free(struct alert_tracker *tracker); /* accepts NULL */
  * that are hidden from watchers (is_quiet) update the alerts but are not added to the history. */
 void alert_tracker_change(struct alert_tracker *tracker, const struct registry_change *change, uint64_t wall_us);
 
-#define CONDITION_ETCD "etcd" /* the subject of an etcd outage */
+#define CONDITION_ETCD "etcd"  /* the subject of an etcd outage */
+#define CONDITION_HOST "host " /* followed by the address of a silent host */
+
+/* Returns the address of the host that the event is about, or NULL. */
+static inline const char *alert_event_host(const struct alert_event *event)
+{
+    return event->service == NULL ? ascii_after_prefix(event->subject, CONDITION_HOST) : NULL;
+}
+/* Raises or resolves the alert of a host. Call it for each one of registry_report_hosts. */
+void alert_tracker_judge_host(struct alert_tracker *tracker, const char *address, uint64_t wall_us);
 
 /* The result of a self-check of one server component. */
 struct condition {

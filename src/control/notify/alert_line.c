@@ -85,15 +85,22 @@ bool alert_line_parse(char *line, struct alert_event *out)
 void alert_line_write_lost(const struct instance_spec *spec, struct buf *out)
 {
     char address[ADDRESS_TEXT_MAX];
-    buf_printf(out, "lost %s %s %u %s\n", spec->id, spec_address(spec, address), spec->port, spec_author(spec));
+    buf_printf(out, "lost %s %s %u %s", spec->id, spec_address(spec, address), spec->port, spec_author(spec));
+    if (spec_has_keeper(spec) && spec_is_silent(spec))
+        buf_printf(out, " %s", attribute_text(spec, ATTRIBUTE_KEEPER));
+    buf_putc(out, '\n');
 }
 
 struct instance_spec *alert_line_parse_lost(const char *line)
 {
-    char id[256], address[256], port[256], author[256];
-    if (sscanf(line, "lost %255s %255s %255s %255s", id, address, port, author) != 4)
+    char id[256], address[256], port[256], author[256], keeper[256] = "";
+    if (sscanf(line, "lost %255s %255s %255s %255s %255s", id, address, port, author, keeper) < 4)
         return NULL;
-    const struct spec_input input = {.id = id, .address = address, .port = port, .author = author};
+    struct spec_input input = {.id = id, .address = address, .port = port, .author = author};
+    if (keeper[0] != '\0') {
+        input.keeper = keeper;
+        input.silent = SILENT_UNPROBED;
+    }
     struct instance_spec *spec;
     return spec_new(&input, &spec_default_limits, &spec, NULL) == 0 ? spec : NULL;
 }

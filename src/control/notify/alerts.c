@@ -241,6 +241,8 @@ static bool has_pending_notification(const struct alert *alert)
 static struct fair_share *share_for(struct alert_table *table, const struct alert_record *r, bool is_evictable)
 {
     const char *service = is_evictable ? EVICTABLE_ALERTS : r->event.service;
+    if (alert_event_host(&r->event) != NULL) /* A share of its own lets it outlast the alerts that it stands for. */
+        return fair_get(&table->shares, r->event.subject, service);
     return fair_get(&table->shares, alert_record_token(r), service);
 }
 
@@ -255,8 +257,7 @@ static void occupy_share(struct alert_table *table, struct alert *alert)
     fair_occupy(alert->share, &alert->in_share, alert->newest->n_slots);
 }
 
-/* Moves the alert to the end of the list, as the most recently updated one. */
-static void mark_changed(struct alert_table *table, struct alert *alert)
+void alerts_mark_changed(struct alert_table *table, struct alert *alert)
 {
     table->n_changes++;
     alert->change = table->n_changes;
@@ -287,10 +288,12 @@ int alerts_add(struct alert_table *table, struct alert_record *r, struct alert *
     list_init(&alert->looping);
     list_init(&alert->unverified);
     list_init(&alert->in_group);
+    list_init(&alert->merged);
+    list_init(&alert->in_host);
     sort_into_group(alert);
     map_insert(&table->by_key, &alert->by_key, hash_bytes(key, len, table->hash_key));
     fair_occupy(alert->share, &alert->in_share, r->n_slots);
-    mark_changed(table, alert);
+    alerts_mark_changed(table, alert);
     *out = alert;
     return 0;
 }
@@ -302,7 +305,7 @@ void alerts_update(struct alert_table *table, struct alert *alert, struct alert_
     alert->newest = r;
     sort_into_group(alert);
     occupy_share(table, alert);
-    mark_changed(table, alert);
+    alerts_mark_changed(table, alert);
 }
 
 void alerts_set_evictable(struct alert_table *table, struct alert *alert, bool is_evictable)
@@ -326,8 +329,31 @@ void alerts_set_unverified(struct alert_table *table, struct alert *alert, bool 
         list_push(&table->unverified, &alert->unverified);
 }
 
+void alerts_merge(struct alert_table *table, struct alert *alert, struct alert *host)
+{
+    if (alert->host == host)
+        return;
+    list_remove(&alert->in_host);
+    if (alert->host != NULL && list_is_empty(&alert->host->merged))
+        alerts_set_unverified(table, alert->host, true);
+    alert->host = host;
+    alerts_mark_changed(table, alert);
+    if (host != NULL) {
+        list_push(&host->merged, &alert->in_host);
+        alerts_mark_changed(table, host);
+    }
+}
+
+void alerts_unmerge_all(struct alert_table *table, struct alert *host)
+{
+    LIST_WHILE_FIRST (struct alert, part, &host->merged, in_host)
+        alerts_merge(table, part, NULL);
+}
+
 void alerts_remove(struct alert_table *table, struct alert *alert)
 {
+    alerts_merge(table, alert, NULL);
+    alerts_unmerge_all(table, alert);
     alerts_set_unverified(table, alert, false);
     map_remove(&table->by_key, &alert->by_key);
     list_remove(&alert->link);
@@ -384,7 +410,7 @@ void alerts_trim(struct alert_table *table)
 {
     while (table->shares.root.running > table->shares.limit) {
         struct alert *victim = choose_victim(table);
-        if (is_unsent(victim))
+        if (is_unsent(victim) && victim->host == NULL)
             table->dropped[victim->newest->event.kind]++;
         alerts_remove(table, victim);
     }
@@ -412,7 +438,8 @@ void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms
             oldest->end_reason = "it has been gone for a day";
             alerts_set_unverified(table, oldest, true);
         }
-        if (needs_recovery || has_pending_notification(oldest)) { /* Keep it for another period. */
+        bool has_parts = !list_is_empty(&oldest->merged);
+        if (needs_recovery || has_parts || has_pending_notification(oldest)) { /* Keep it for another period. */
             oldest->evictable_ms = now_ms;
             list_move(&table->evictable, &oldest->evictable);
         } else {

@@ -54,6 +54,8 @@ struct alert {
     struct list evictable;  /* in alert_table.evictable once resolved, or once its subject is unregistered */
     struct list unverified; /* in alert_table.unverified while it must be compared with the registry */
     struct list in_share;
+    struct alert *host;           /* the alert of a silent host into which this one is merged, or NULL */
+    struct list merged, in_host;  /* the list of those alerts, and a link in it */
     struct alert_group *group;    /* NULL for an alert about the server */
     struct list in_group;         /* in one of the group's lists, or unlinked */
     uint32_t n_expected;          /* healthy instances of the service before this one failed; 0 if unknown */
@@ -117,6 +119,11 @@ struct alert *alerts_next(const struct alert_table *table, const struct alert *a
 struct alert *alerts_since(const struct alert_table *table, uint64_t change);
 /* Makes `r` the alert's latest event, taking ownership of it, and moves the alert to the end of the list. */
 void alerts_update(struct alert_table *table, struct alert *alert, struct alert_record *r);
+/* Moves the alert to the end of the list, so that it is matched against the notifiers and the silences again. */
+void alerts_mark_changed(struct alert_table *table, struct alert *alert);
+/* Sets alert->host, which may be NULL. A host's alert that loses its last part is marked unverified. */
+void alerts_merge(struct alert_table *table, struct alert *alert, struct alert *host);
+void alerts_unmerge_all(struct alert_table *table, struct alert *host);
 /* Adds the alert to the list of those that may expire or make room in a full table, or removes it from that list. */
 void alerts_set_evictable(struct alert_table *table, struct alert *alert, bool is_evictable);
 /* Sets whether the alert must still be compared with the registry. */
@@ -141,7 +148,7 @@ struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct 
                                     enum alert_severity severity);
 /* Rebuilds the alerts of instances and services from the restored history, after a restart. The notifiers' saved state
  * may lack them, and the registry does not tell whether a start allowance is over. The active ones are marked
- * unverified. Also resumes crash loops. Adds no events to the history. */
+ * unverified. Also resumes crash loops. Adds only events about hosts to the history. */
 void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us);
 /* Returns the latest event of an instance, or of a service if `id` is NULL. Returns NULL if it has no alert. */
 const struct alert_event *alert_latest(const struct alert_tracker *tracker, const char *service, const char *id);
@@ -155,6 +162,12 @@ const char *alert_failure_reason(const struct alert_tracker *tracker, const stru
 bool alert_instance_is_looping(const struct alert_tracker *tracker, const struct instance *i);
 /* Returns true for an active alert of an instance or a service that is no longer registered. */
 bool alert_is_loss(const struct alert_tracker *tracker, const struct alert *alert);
+/* Returns true for the active alert of a host whose instances have all expired. */
+bool host_alert_is_gone(const struct alert_tracker *tracker, const struct alert *alert);
+/* Returns true if the alert is about a host, and `is_wanted` holds for one of its silent or expired instances. */
+typedef bool affected_fn(void *arg, const char *service, const struct instance_spec *spec);
+bool host_alert_affects(const struct alert_tracker *tracker, const struct alert *alert, affected_fn *is_wanted,
+                        void *arg);
 /* Returns true if the last instance of the service has left the registry without deregistering. */
 bool alert_has_vanished(const struct alert_tracker *tracker, const char *service);
 /* Iterates over the instances of `service` that left the registry without deregistering or, if `service` is NULL, over

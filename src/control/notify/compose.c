@@ -30,6 +30,8 @@ static bool should_repeat(const struct notify *n, const struct notify_receiver *
     bool is_unregistered = !list_is_empty(&alert->evictable);
     if (is_about_instance && is_unregistered && !alert_is_looping(alert))
         return false;
+    if (host_alert_is_gone(n->tracker, alert))
+        return false;
     return (notify_responsibility(n, alert) & to->bit) != 0 && !notify_is_muted(to, alert);
 }
 
@@ -80,6 +82,8 @@ static uint32_t count_services(struct alert *const *alerts, size_t n_alerts)
 static void count_event(struct notify_message *m, const struct alert_event *event)
 {
     m->n_by_kind[event->kind]++;
+    if (event->kind == ALERT_DEGRADED && alert_event_host(event) != NULL)
+        m->n_silent_hosts++;
     m->id = MAX(m->id, event->number);
     m->severity = MAX(m->severity, event->severity);
 }

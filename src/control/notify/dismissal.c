@@ -20,6 +20,8 @@ static bool is_selected(const struct notify *n, const struct alert *alert, const
         return true;
     if (event->subject != NULL && label_equal(event->subject, instance))
         return true;
+    if (alert->host != NULL && label_equal(alert_event_host(&alert->host->newest->event), instance))
+        return true;
     return event->spec != NULL && check_tags_contain(spec_address(event->spec, address), instance);
 }
 

@@ -493,6 +493,8 @@ static void judge_change(struct alert_tracker *tracker, const struct occasion *o
     if (i->state == STATE_CRITICAL || i->state == STATE_SUPPRESSED)
         change_health_reason(x, reason);
     judge_instance(tracker, o, i, reason);
+    if (i->is_silent)
+        host_alert_note_silence(tracker, i);
 
     struct alert_group *group = alerts_find_group(&tracker->alerts, o->name);
     bool has_become_healthy = instance_is_healthy(i) && !instance_state_is_healthy(x->old_state);

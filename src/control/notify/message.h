@@ -20,6 +20,7 @@ struct notify_message {
     const struct alert_event *events; /* tokens take turns, each by descending severity and then oldest first */
     size_t n_events;
     uint32_t n_by_kind[ALERT_KINDS]; /* event counts, including events that are not listed */
+    uint32_t n_silent_hosts;         /* the part of n_by_kind[ALERT_DEGRADED] that is about hosts */
     uint32_t n_services;             /* distinct services, including those of unlisted events */
 };
 

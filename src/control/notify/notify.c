@@ -99,13 +99,27 @@ static bool has_service_tag(const struct notify *n, const struct config_notify *
     return false;
 }
 
+/* An affected_fn for the options `services` and `tags` of a notifier. */
+static bool wants_instance(void *receiver, const char *service, const struct instance_spec *spec)
+{
+    const struct notify_receiver *to = receiver;
+    const struct config_notify *c = to->config;
+    if (c->n_services > 0 && !matches_any(c->services, c->n_services, service))
+        return false;
+    return c->n_tags == 0 || has_tag(c, spec);
+}
+
 /* Returns true if the alert passes the notifier's options `events`, `severity`, `services` and `tags`. */
-static bool matches_filters(const struct notify *n, const struct notify_receiver *to, const struct alert *alert)
+static bool matches_filters(const struct notify *n, struct notify_receiver *to, const struct alert *alert)
 {
     const struct config_notify *c = to->config;
     const struct alert_event *event = &alert->newest->event;
     if (!notify_wants_kind(to, event->kind) || alert->severity < c->severity)
         return false;
+    if (alert->host != NULL && notify_wants_kind(to, ALERT_DEGRADED)) /* It gets the host's alert instead. */
+        return false;
+    if (host_alert_affects(n->tracker, alert, wants_instance, to))
+        return true;
     if (c->n_services > 0) {
         if (event->service == NULL || !matches_any(c->services, c->n_services, event->service))
             return false;

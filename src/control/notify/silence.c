@@ -281,16 +281,34 @@ void silences_tick(struct notify *n, const struct loop_time *t)
 }
 
 /* An alert about the server has an empty service name, which the pattern "*" matches. */
-bool silence_covers(const struct notify *n, const struct alert *alert)
+static bool covers_service(const struct notify *n, const char *name)
 {
     char service[SERVICE_NAME_MAX + 1];
-    CSTR_COPY_UNTIL(service, alert->key, "/");
+    label_fold(name, service);
     if (find(n, service) != NULL)
         return true;
     LIST_FOR_EACH (const struct silence, s, &n->patterns, pattern_link)
         if (fnmatch(s->service, service, 0) == 0)
             return true;
     return false;
+}
+
+static bool is_silenced(void *n, const char *service, const struct instance_spec *spec)
+{
+    return covers_service(n, service);
+}
+
+static bool is_audible(void *n, const char *service, const struct instance_spec *spec)
+{
+    return !covers_service(n, service);
+}
+
+bool silence_covers(struct notify *n, const struct alert *alert)
+{
+    if (covers_service(n, cstr_or_empty(alert->newest->event.service)))
+        return true;
+    return !host_alert_affects(n->tracker, alert, is_audible, n) &&
+           host_alert_affects(n->tracker, alert, is_silenced, n);
 }
 
 bool notify_silence_at(const struct notify *n, size_t index, struct notify_silence *out)

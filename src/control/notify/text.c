@@ -42,10 +42,18 @@ static const struct phrase {
 };
 #define N_PHRASES ARRAY_LEN(phrases)
 
+static bool is_silent_host(const struct alert_event *event)
+{
+    return event->kind == ALERT_DEGRADED && alert_event_host(event) != NULL;
+}
+
 static const struct phrase *phrase_of(const struct alert_event *event)
 {
     static const struct phrase too_few = {ALERT_SHORTAGE, "too low", "shortages", "is too low"};
     static const struct phrase gone = {ALERT_REMOVED, "removed", "removed", "is gone, and no longer monitored"};
+    static const struct phrase silent = {ALERT_DEGRADED, "silent", "hosts silent", "is silent"};
+    if (is_silent_host(event))
+        return &silent;
     if (event->kind == ALERT_REMOVED && event->service == NULL)
         return &gone;
     if (event->kind == ALERT_SHORTAGE && strcmp(cstr_or_empty(event->subject), SHORTAGE_OF_INSTANCES) == 0)
@@ -98,13 +106,27 @@ PRINTF_LIKE(2, 3) static void add(struct line *l, const char *fmt, ...)
     l->len += MIN((size_t)n, room);
 }
 
+/* Several silent hosts have a phrase of their own, and the next two functions leave them out. */
+static bool counts_hosts(const struct notify_message *m)
+{
+    return m->n_silent_hosts > 1;
+}
+
+static uint32_t count_of(const struct notify_message *m, enum alert_kind kind)
+{
+    return m->n_by_kind[kind] - (kind == ALERT_DEGRADED && counts_hosts(m) ? m->n_silent_hosts : 0);
+}
+
 /* Returns the first of the most severe events of this kind, or NULL. */
 static const struct alert_event *first_of(const struct notify_message *m, enum alert_kind kind)
 {
     const struct alert_event *first = NULL;
-    for (size_t i = 0; i < m->n_events; i++)
+    for (size_t i = 0; i < m->n_events; i++) {
+        if (counts_hosts(m) && is_silent_host(&m->events[i]))
+            continue;
         if (m->events[i].kind == kind && (first == NULL || m->events[i].severity > first->severity))
             first = &m->events[i];
+    }
     return first;
 }
 
@@ -145,7 +167,7 @@ static bool is_redundant(const struct notify_message *m, enum alert_kind kind)
 static void add_phrase(struct line *l, const struct notify_message *m, const struct phrase *p)
 {
     const struct alert_event *first = first_of(m, p->kind);
-    uint32_t n = m->n_by_kind[p->kind];
+    uint32_t n = count_of(m, p->kind);
     if (n == 1 && first != NULL && first->subject != NULL) {
         add(l, "%s %s", subject_name(first), phrase_of(first)->one);
         return;
@@ -210,12 +232,14 @@ static void add_phrases(struct line *l, const struct notify_message *m)
 {
     const char *before = m->is_repeat ? "still " : "";
     for (size_t i = 0; i < N_PHRASES; i++) {
-        if (m->n_by_kind[phrases[i].kind] == 0 || is_redundant(m, phrases[i].kind))
+        if (count_of(m, phrases[i].kind) == 0 || is_redundant(m, phrases[i].kind))
             continue;
         add(l, "%s", before);
         add_phrase(l, m, &phrases[i]);
         before = ", ";
     }
+    if (counts_hosts(m))
+        add(l, "%s%" PRIu32 " hosts silent", before, m->n_silent_hosts);
 }
 
 char *notify_summary(const struct notify_message *m, char out[NOTIFY_SUMMARY_MAX])

@@ -76,6 +76,15 @@ static inline uint64_t instance_event_number(uint64_t revision)
  * marked unverified. Returns the alert, or NULL if there is none. */
 struct alert *update_alert(struct alert_tracker *tracker, struct alert *alert, struct alert_update *update);
 
+/* host_alert.c */
+
+/* Merges the alert of an instance into that of its host, which is raised if necessary, or takes it out again. `spec` is
+ * the instance's latest, or NULL. Does nothing for other alerts. */
+void host_alert_merge(struct alert_tracker *tracker, struct alert *alert, const struct instance_spec *spec,
+                      uint64_t wall_us);
+/* Has the alert of a silent instance's host evaluated again, because it may now concern another notifier. */
+void host_alert_note_silence(struct alert_tracker *tracker, const struct instance *i);
+
 /* judge.c */
 
 extern const enum alert_kind kind_of_state[]; /* by enum instance_state */

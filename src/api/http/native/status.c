@@ -190,7 +190,7 @@ enum http_outcome api_server(struct http_call *call)
     writer_number(&w, "time_us", s->time->wall_us);
     write_domains(&w, context.publisher);
     render_nodes(&w, "nodes", &context);
-    render_alerts(&w, "alerts", &context, "*", ALERTS_LISTED);
+    render_alerts(&w, "alerts", &context, "**", ALERTS_LISTED); /* The page shows merged ones with their services. */
     render_silences(&w, "silences", &context);
     writer_close_map(&w);
     return HTTP_RESPONDED;

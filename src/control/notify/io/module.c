@@ -426,15 +426,8 @@ static void check_local_store(struct alerting *n)
 
 static void report_host(void *arg, const struct client_host *host)
 {
-    char subject[sizeof("host ") + KEEPER_MAX];
-    snprintf(subject, sizeof(subject), "host %s", host->address);
-    struct condition c = {.subject = subject,
-                          .severity = SEVERITY_WARNING,
-                          .is_cluster_wide = true,
-                          .is_removed = host->n_instances == 0};
-    if (host->n_silent > 0)
-        c.reason = "its agent or a client has stopped renewing; its instances stay only in names that need them";
-    alerting_report(arg, &c);
+    const struct alerting *n = arg;
+    alert_tracker_judge_host(n->tracker, host->address, n->deps.time->wall_us);
 }
 
 static void check_hosts(struct alerting *n)

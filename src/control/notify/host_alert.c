@@ -1,0 +1,121 @@
+/* One alert for a silent host, in place of one for each of its instances.
+ *
+ * The instances still get their alerts, on which the verdicts on services, explanations and dismissals rest. While the
+ * whole host is silent, those are merged into the host's alert, which lasts until the last of them has ended. */
+#include <stdio.h>
+
+#include "control/notify/tracker.h"
+#include "model/registry/host.h"
+
+#define HOST_SUBJECT_SIZE (sizeof(CONDITION_HOST) + KEEPER_MAX)
+
+static bool has_silent_instance(const struct client_host *host, affected_fn *is_wanted, void *arg)
+{
+    if (host == NULL)
+        return false;
+    LIST_FOR_EACH (const struct host_client, client, &host->clients, in_host) {
+        LIST_FOR_EACH (const struct kept_instance, kept, &client->instances, in_client) {
+            const struct instance *i = kept->instance;
+            if (i->is_silent && !instance_is_drained(i) && is_wanted(arg, i->service->name, i->spec))
+                return true;
+        }
+    }
+    return false;
+}
+
+bool host_alert_affects(const struct alert_tracker *tracker, const struct alert *alert, affected_fn *is_wanted,
+                        void *arg)
+{
+    const char *address = alert_event_host(&alert->newest->event);
+    if (address == NULL)
+        return false;
+    LIST_FOR_EACH (const struct alert, part, &alert->merged, in_host)
+        if (is_wanted(arg, part->newest->event.service, part->newest->spec))
+            return true;
+    return has_silent_instance(registry_host(tracker->registry, address), is_wanted, arg);
+}
+
+bool host_alert_is_gone(const struct alert_tracker *tracker, const struct alert *alert)
+{
+    if (list_is_empty(&alert->merged))
+        return false;
+    const struct client_host *host = registry_host(tracker->registry, alert_event_host(&alert->newest->event));
+    return host == NULL || host->n_instances == 0;
+}
+
+/* Writes the reason of a host's alert, with one instance as an example. An affected_fn that stops at the first. */
+static bool describe(void *reason, const char *service, const struct instance_spec *spec)
+{
+    const char *name = attribute_text(spec, ATTRIBUTE_HOST_NAME);
+    snprintf(reason, ERR_TEXT_MAX, "its agent or a client has stopped renewing instances, such as %s on %s", service,
+             name != NULL ? name : spec_keeper_host(spec));
+    return true;
+}
+
+static struct alert *find_host_alert(const struct alert_tracker *tracker, const char *address)
+{
+    char subject[HOST_SUBJECT_SIZE];
+    snprintf(subject, sizeof(subject), CONDITION_HOST "%s", address);
+    return alerts_find(&tracker->alerts, NULL, subject);
+}
+
+/* Raises the host's alert, or resolves it if c.reason is NULL. */
+static void report(struct alert_tracker *tracker, const char *address, struct condition c, uint64_t wall_us)
+{
+    char subject[HOST_SUBJECT_SIZE];
+    snprintf(subject, sizeof(subject), CONDITION_HOST "%s", address);
+    c.subject = subject;
+    c.severity = SEVERITY_WARNING;
+    c.is_cluster_wide = true;
+    alert_tracker_condition(tracker, &c, wall_us);
+}
+
+void alert_tracker_judge_host(struct alert_tracker *tracker, const char *address, uint64_t wall_us)
+{
+    char reason[ERR_TEXT_MAX];
+    const struct client_host *host = registry_host(tracker->registry, address);
+    struct alert *alert = find_host_alert(tracker, address);
+    if (alert != NULL && host != NULL && !host_is_silent(host)) /* What has not returned with it needs its own alert. */
+        alerts_unmerge_all(&tracker->alerts, alert);
+    if (alert != NULL && !list_is_empty(&alert->merged)) {
+        alerts_set_unverified(&tracker->alerts, alert, false);
+        return;
+    }
+    struct condition c = {.is_removed = host == NULL || host->n_instances == 0};
+    if (host != NULL && host->n_silent > 0 && has_silent_instance(host, describe, reason))
+        c.reason = reason;
+    report(tracker, address, c, wall_us);
+}
+
+void host_alert_note_silence(struct alert_tracker *tracker, const struct instance *i)
+{
+    const struct host_client *client = instance_client(i);
+    struct alert *alert = client != NULL ? find_host_alert(tracker, client->host->address) : NULL;
+    if (is_raised(alert))
+        alerts_mark_changed(&tracker->alerts, alert);
+}
+
+static bool is_explained_by_host(const struct alert_tracker *tracker, const struct alert *alert,
+                                 const struct instance_spec *spec)
+{
+    enum alert_kind kind = alert->newest->event.kind;
+    if (kind != ALERT_CRITICAL && kind != ALERT_EXPIRED)
+        return false;
+    if (spec == NULL || !spec_has_keeper(spec) || !spec_is_silent(spec))
+        return false;
+    const struct client_host *host = registry_host(tracker->registry, spec_keeper_host(spec));
+    return host == NULL || host_is_silent(host);
+}
+
+void host_alert_merge(struct alert_tracker *tracker, struct alert *alert, const struct instance_spec *spec,
+                      uint64_t wall_us)
+{
+    char reason[ERR_TEXT_MAX];
+    struct alert *host_alert = NULL;
+    if (is_explained_by_host(tracker, alert, spec)) {
+        describe(reason, alert->newest->event.service, spec);
+        report(tracker, spec_keeper_host(spec), (struct condition){.reason = reason}, wall_us);
+        host_alert = find_host_alert(tracker, spec_keeper_host(spec));
+    }
+    alerts_merge(&tracker->alerts, alert, is_raised(host_alert) ? host_alert : NULL);
+}
