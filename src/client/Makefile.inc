@@ -17,6 +17,8 @@ libclient_a_SOURCES = \
 	src/client/lease.h \
 	src/client/lease_client.c \
 	src/client/lease_client.h \
+	src/client/machine.c \
+	src/client/machine.h \
 	src/client/own_address.c \
 	src/client/own_address.h \
 	src/client/reply.c \

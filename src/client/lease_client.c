@@ -144,6 +144,7 @@ void lease_client_init(struct lease_client *c, const struct lease_callbacks *cal
                                .used_index = SIZE_MAX,
                                .backoff = backoff_new(),
                                .renew_ms = UINT64_MAX};
+    machine_identify(c->machine);
     list_init(&c->leases);
     client_init(&c->client, &c->options);
 }
@@ -254,7 +255,9 @@ int lease_client_tend(struct lease_client *c, struct err *e)
         return 0;
     struct reply reply;
     uint64_t sent_ms = clock_mono_ms();
-    int rc = client_call(&c->client, (const char *const[]){"HEARTBEAT", holder}, 2, &reply, e);
+    const char *const argv[] = {"HEARTBEAT", holder, "MACHINE", c->machine};
+    bool names_machine = c->machine[0] != '\0' && client_may_use(&c->client, FEATURE_MACHINE);
+    int rc = client_call(&c->client, argv, names_machine ? 4 : 2, &reply, e);
     if (rc != 0) {
         c->n_unanswered++;
         c->due_ms = 0;

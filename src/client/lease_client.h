@@ -17,6 +17,7 @@
 
 #include "base/io/backoff.h"
 #include "client/lease.h"
+#include "client/machine.h"
 #include "client/settings.h"
 
 #define LEASE_REPORTS_MAX     UINT8_MAX /* for one instance */
@@ -43,6 +44,7 @@ struct lease_client {
     struct client_settings *settings;
     struct client_options options;
     struct client client;
+    char machine[MACHINE_TEXT_SIZE];
     struct backoff backoff;
     uint64_t due_ms;       /* clock_mono_ms of the next renewal or, without a connection, of the next attempt */
     uint64_t heartbeat_ms; /* clock_mono_ms of the next HEARTBEAT, or UINT64_MAX until the next sync */

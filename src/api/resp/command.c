@@ -28,7 +28,7 @@
 static const struct command table[] = {
     {"RENEW", 3, 5, RIGHT_WRITE, COMMAND_URGENT, "<service> <id> [HOLDER name]",
      "renews a lease; returns its duration in seconds, or -NOLEASE if the instance is not registered", command_renew},
-    {"HEARTBEAT", 2, 2, RIGHT_ANY, COMMAND_URGENT, "<holder>",
+    {"HEARTBEAT", 2, 4, RIGHT_ANY, COMMAND_URGENT, "<holder> [MACHINE number]",
      "shows that the host of a holder's instances is alive; returns the milliseconds until the next one",
      command_heartbeat},
     {"PEER", 5, 4 + REPORT_ARGC_MAX, RIGHT_NONE, COMMAND_HIDDEN | COMMAND_URGENT,
@@ -42,7 +42,8 @@ static const struct command table[] = {
     {"OVERRIDE", 1, 8, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
      "[<service> [<id> [WEIGHT n] [PRIORITY n] [FORCE] | ANSWER mode [FORCE] | [<id>] RESET]]",
      "overrides a weight, a priority or a service's answer mode; without a value, lists overrides", command_override},
-    {"HOST", 2, 4, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<address> [DRAIN [reason]|OFF]",
+    {"HOST", 2, 6, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY,
+     "<address> [DRAIN [reason] [MACHINE number]|OFF]",
      "lists a host's instances, or drains it and returns the seconds until it is safe to stop", command_host},
     {"AGENT", 2, 2, RIGHT_CUSTOM, COMMAND_READS | COMMAND_NEEDS_REGISTRY, "<suffix>",
      "lists the instances of one agent, whose IDs end with a hyphen and the suffix", command_agent},

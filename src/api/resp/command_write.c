@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/duration.h"
+#include "base/text/number.h"
 #include "base/minmax.h"
 #include "base/text/nearest.h"
 #include "api/resp/command_private.h"
@@ -212,13 +213,34 @@ enum command_outcome command_renew(struct command_call *call)
     return COMMAND_EVENT;
 }
 
-/* HEARTBEAT <holder>: replies with the milliseconds until the next one is due. It renews no lease. */
+/* Reads a final "MACHINE number" after at least `n_fixed` arguments, and returns the number of arguments that remain. */
+static size_t take_machine(const struct command_call *call, size_t n_fixed, uint64_t *machine)
+{
+    *machine = 0;
+    if (call->argc < n_fixed + 2 || !command_is(&call->argv[call->argc - 2], "MACHINE"))
+        return call->argc;
+    return number_parse(call->argv[call->argc - 1].text, 0, UINT64_MAX, machine) ? call->argc - 2 : call->argc;
+}
+
+/* HEARTBEAT <holder> [MACHINE number]: replies with the milliseconds until the next one is due. It renews no lease. If
+ * it ends the drain of a former machine, the reply is that of HOST OFF, whose 1 asks for the next one at once. */
 enum command_outcome command_heartbeat(struct command_call *call)
 {
-    char keeper[KEEPER_MAX + 1];
     const struct command_server *s = call->server;
-    call->client->heartbeat_key = registry_client_key(s->registry, own_host(call, keeper), call->argv[1].text);
+    const struct access_client *access = &call->client->access;
+    uint64_t machine;
+    if (take_machine(call, 2, &machine) > 2)
+        return command_bad_arg(call, 2, "MACHINE and a number");
+    const char *own = own_host(call, call->own_host);
+    call->client->heartbeat_key = registry_client_key(s->registry, own, call->argv[1].text);
     struct host_client *client = registry_client(s->registry, call->client->heartbeat_key);
+    if (client != NULL)
+        client->machine = machine;
+    if (!s->is_starting && registry_drain_is_inherited(s->registry, own, machine) && access_may_write_some(access)) {
+        call->event =
+            (struct event){.type = EVENT_OVERRIDE, .id = own, .actor = &access->actor, .u.override.is_off = true};
+        return COMMAND_EVENT;
+    }
     resp_int(&call->reply, suspicions_heartbeat(s->suspicions, client, s->time->now_ms));
     return COMMAND_REPLIED;
 }
@@ -400,11 +422,19 @@ enum command_outcome command_host(struct command_call *call)
     bool is_off = call->argc == 3 && command_is(&call->argv[2], "OFF");
     if (!is_off && !command_is(&call->argv[2], "DRAIN"))
         return command_bad_arg(call, 2, "DRAIN, or OFF without a reason");
-    call->event =
-        (struct event){.type = EVENT_OVERRIDE,
-                       .id = host,
-                       .actor = &call->client->access.actor,
-                       .u.override = {.reason = call->argc > 3 ? call->argv[3].text : NULL, .is_off = is_off}};
+    uint64_t machine;
+    size_t argc = take_machine(call, 3, &machine);
+    if (argc > 4)
+        return command_bad_arg(call, 4, "MACHINE and a number");
+    bool is_own_machine =
+        call->argv[1].text[0] == '@' && !registry_host_is_shared(call->server->registry, host, machine);
+    if (!is_own_machine || !nodes_may_use(command_nodes_of(call), FEATURE_MACHINE))
+        machine = 0;
+    call->event = (struct event){
+        .type = EVENT_OVERRIDE,
+        .id = host,
+        .actor = &call->client->access.actor,
+        .u.override = {.reason = argc > 3 ? call->argv[3].text : NULL, .machine = machine, .is_off = is_off}};
     return COMMAND_EVENT;
 }
 

@@ -8,6 +8,7 @@
 #include "cli/input/endpoint.h"
 #include "cli/input/instance.h"
 #include "model/spec/spec.h"
+#include "client/machine.h"
 
 enum { KEY_OFF = 1, KEY_WAIT, KEY_HOST, KEY_SELF, KEY_REASON };
 
@@ -96,14 +97,21 @@ static int drain_host(struct cli *cli, const struct drain_request *request, stru
 static int drain_self(struct cli *cli, const struct drain_request *request, struct reply *out)
 {
     char host[1 + CLIENT_ADDRESS_MAX] = "@";
-    const char *const argv[] = {"HOST", host, request->is_off ? "OFF" : "DRAIN", request->reason};
+    char machine[MACHINE_TEXT_SIZE];
+    const char *argv[6] = {"HOST", host, request->is_off ? "OFF" : "DRAIN", request->reason};
+    size_t argc = request->reason != NULL ? 4 : 3;
     struct client c;
     int status = cli_open(cli, &c);
     if (status != CLI_OK)
         return status;
     client_local_address(&c, host + 1);
+    machine_identify(machine);
+    if (!request->is_off && machine[0] != '\0' && client_may_use(&c, FEATURE_MACHINE)) {
+        argv[argc++] = "MACHINE";
+        argv[argc++] = machine;
+    }
     client_close(&c);
-    status = cli_request(cli, argv, request->reason != NULL ? 4 : 3, REPLY_NUMBER, out);
+    status = cli_request(cli, argv, argc, REPLY_NUMBER, out);
     if (status == CLI_OK && out->number == 0)
         cli_fail(CLI_OK, "warning: this host %s with this token",
                  request->is_off ? "was not drained" : "has no instances");

@@ -22,6 +22,8 @@
 enum feature {
     /* Stored evidence, the findings `unsteady` and `error`, and REPORT with both WARNING and FAILING. */
     FEATURE_EVIDENCE = FEATURE_LEVEL_2_0,
+    /* MACHINE in HEARTBEAT and HOST, and in a stored drain. */
+    FEATURE_MACHINE = FEATURE_LEVEL_2_0,
 };
 
 #endif

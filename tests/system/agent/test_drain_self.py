@@ -2,6 +2,8 @@
 
 import contextlib
 import json
+import signal
+import subprocess
 
 import pytest
 
@@ -11,7 +13,7 @@ from certificates import write_secret
 from cli_process import CliProcess
 from listing import pairs
 from resp_client import RespClient
-from waiting import wait_until
+from waiting import stays, wait_until
 
 SERVER, A, B = (f"{hosts.NETWORK}{n}" for n in (1, 2, 3))
 CONTAINER = "172.17.0.2"  # Each host has a container with this address.
@@ -81,3 +83,44 @@ def test_who_may_start_and_end_it(site):
     assert "has no instances" in site.cli(A, "app", "drain", "--host", f"app@{A}").stderr
     assert f"app@{A}" in site.cli(SERVER, "admin", "ls", "--overrides").stdout
     assert site.cli(SERVER, "admin", "drain", "--host", f"app@{A}", "--off", "--json").stdout == '{"removed":true}\n'
+
+
+def on_machine(directory, digit):
+    """Returns a wrapper command under which the machine ID consists of this digit, or is empty."""
+    path = directory / f"machine-{digit}"
+    path.write_text(digit * 32 + "\n")
+    script = ('mount -t tmpfs none /mnt && cp "$0" /mnt/machine-id && '
+              'mount -t overlay none -o lowerdir=/mnt:/etc /etc && umount /mnt && exec "$@"')
+    return ["unshare", "--mount", "sh", "-c", script, str(path)]
+
+
+@pytest.mark.extended
+def test_only_a_new_machine_ends_the_drain_of_its_predecessor(site, start_agent, tmp_path):
+    token = ("--token-file", site.tokens["app"])
+
+    def boot(digit, port):
+        put(tmp_path / str(port), "web.json", {"name": "web", "port": port})
+        with site.hosts[A]:
+            agent = start_agent(site.server, "--services", tmp_path / str(port), *token,
+                                through=on_machine(tmp_path, digit))
+        wait_until(lambda: port in site.ports("web", "maintenance"))
+        stays(lambda: not site.ports("web", "passing"), 1)
+        return agent
+
+    def drain_self(digit):
+        command = [site.server.client, "-s", f"{SERVER}:7400", *token, "drain", "--self"]
+        with site.hosts[A]:
+            subprocess.run(on_machine(tmp_path, digit) + command, check=True)
+
+    drain_self("1")
+    site.server.restart()
+    boot("", 9).stop(signal.SIGINT)
+    old = boot("1", 1)
+    new = boot("2", 2)
+    old.kill()
+    wait_until(lambda: site.ports("web", "passing") == [2])
+
+    site.cli(SERVER, "admin", "drain", "--host", f"app@{A}")
+    drain_self("2")
+    new.stop(signal.SIGINT)
+    boot("3", 3)

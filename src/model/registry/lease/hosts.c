@@ -162,6 +162,7 @@ static void count_instance(struct registry *r, struct service *s, struct contrib
     bool is_drained = c.state == STATE_DRAINING || c.state == STATE_MAINTENANCE;
     if (c.client == NULL || !has_lease || is_drained)
         return;
+    c.client->was_undrained = true;
     bool is_silent = spec_is_silent(c.spec);
     if (is_silent && instance_state_is_healthy(c.state))
         s->n_silent += (uint32_t)change;

@@ -90,6 +90,57 @@ const struct override *registry_service_override(const struct registry *r, const
     return find_override(r, OVERRIDE_SERVICE, folded, "");
 }
 
+/* ── a new machine at a drained address ── */
+
+/* A silent instance keeps its grade for some seconds, in which the end of the drain would return it to DNS. */
+static bool is_abandoned(const struct instance *i)
+{
+    if (i->drains != 0 || i->state == STATE_LOST)
+        return true;
+    bool is_up = finding_rules[i->stored_finding].grade == GRADE_UP;
+    return i->is_silent && (!is_up || spec_is_checked_by_server(i->spec, i->service->policy.check));
+}
+
+/* Returns whether a client that is not on `machine` still keeps an instance of `own`. With `counts_unknown`, so does one
+ * whose machine is unknown, unless it has arrived at another node during the drain. The clients of a new machine would
+ * otherwise wait for each other. */
+static bool has_other_machine(const struct registry *r, const char *own, uint64_t machine, bool counts_unknown)
+{
+    struct override_host drained;
+    const struct client_host *host = registry_host(r, strrchr(own, '@') + 1);
+    if (host == NULL || override_host_parse(own, &drained, NULL) != 0)
+        return false;
+    LIST_FOR_EACH (const struct host_client, client, &host->clients, in_host) {
+        if (client->machine == machine || (client->machine == 0 && !counts_unknown))
+            continue;
+        LIST_FOR_EACH (const struct kept_instance, kept, &client->instances, in_client) {
+            const struct instance *i = kept->instance;
+            bool is_new_elsewhere = client->machine == 0 && !client->was_undrained && i->remote_owner != NULL;
+            if (!is_new_elsewhere && !is_abandoned(i) && override_host_has(&drained, i))
+                return true;
+        }
+    }
+    return false;
+}
+
+bool registry_host_is_shared(const struct registry *r, const char *own, uint64_t machine)
+{
+    return has_other_machine(r, own, machine, false);
+}
+
+bool registry_drain_is_inherited(const struct registry *r, const char *own, uint64_t machine)
+{
+    struct override_host host;
+    if (machine == 0 || r->is_paused || r->settings.n_entries[SETTING_OVERRIDE] == 0)
+        return false;
+    if (override_host_parse(own, &host, NULL) != 0)
+        return false;
+    const struct override *drain = find_override(r, OVERRIDE_HOST, host.text, "");
+    if (drain == NULL || drain->machine == 0 || drain->machine == machine)
+        return false;
+    return !has_other_machine(r, own, machine, true);
+}
+
 /* ── the values in effect ──
  *
  * Until overrides_apply has run, an instance's flag may refer to an override that has been deleted. */

@@ -10,6 +10,7 @@
  * by the same code as a request. */
 #include "model/registry/override/override.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -115,6 +116,7 @@ static int parse_for_host(const char *text, const struct override_request *q, st
         return rc;
     out->target = OVERRIDE_HOST;
     strcpy(out->host, host.text);
+    out->machine = q->machine;
     if (q->weight != NULL || q->priority != NULL || q->answer != NULL)
         return err_set(e, ERR_BADARG, "invalid override: a host drain has only a reason");
     if (q->reason == NULL)
@@ -162,7 +164,7 @@ static void key_of(const struct override *o, char out[SETTING_KEY_MAX + 1])
 
 struct registry_setting override_encode(const struct override *o, struct override_encoding *buffers)
 {
-    enum { FIXED_BYTES_MAX = 80 }; /* the names of all fields, their separators, two numbers and an answer mode */
+    enum { FIXED_BYTES_MAX = 110 }; /* the names of all fields, their separators, three numbers and an answer mode */
     _Static_assert(FIXED_BYTES_MAX + OVERRIDE_TOKEN_MAX + OVERRIDE_REASON_MAX < OVERRIDE_VALUE_SIZE, "a value fits");
     key_of(o, buffers->key);
     char *end = buffers->value;
@@ -172,6 +174,8 @@ struct registry_setting override_encode(const struct override *o, struct overrid
         end += sprintf(end, "priority %u\n", o->priority);
     if (o->has_answer)
         end += sprintf(end, "answer %s\n", answer_mode_names[o->answer]);
+    if (o->machine != 0)
+        end += sprintf(end, "machine %" PRIu64 "\n", o->machine);
     if (o->token[0] != '\0')
         end += sprintf(end, "token %s\n", o->token);
     if (o->has_reason)
@@ -211,6 +215,8 @@ static int split_value(char *text, struct override_request *q, const char **toke
             q->priority = value;
         else if (strcmp(name, "answer") == 0)
             q->answer = value;
+        else if (strcmp(name, "machine") == 0)
+            q->machine = number_at_start(value);
         else if (strcmp(name, "token") == 0)
             *token = value;
         else

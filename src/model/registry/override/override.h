@@ -4,7 +4,7 @@
  *     target       key                  values
  *     an instance  instance/SERVICE/ID  weight, priority
  *     a service    service/SERVICE      answer
- *     a host       host/HOST            reason; the override itself drains the host
+ *     a host       host/HOST            reason, machine; the override itself drains the host
  *
  * Each node derives the effect on instances and services, which is never stored (docs/design/registry.md). */
 #ifndef MODEL_REGISTRY_OVERRIDE_OVERRIDE_H
@@ -37,14 +37,16 @@ struct override {
     uint16_t weight, priority;
     enum answer_mode answer;
     char reason[OVERRIDE_REASON_MAX + 1];
+    uint64_t machine;                   /* The hash of the ID of the machine that has drained itself, or 0. */
     char token[OVERRIDE_TOKEN_MAX + 1]; /* The token that has last set it, and whose share it uses, or "". */
 };
 
 /* What a client asks for, unvalidated. A value that is NULL stays as it is. */
 struct override_request {
     const char *weight, *priority, *answer, *reason;
-    bool is_off;    /* Deletes the override. */
-    bool is_forced; /* The target need not exist, and no token's share applies. For restoring a backup. */
+    uint64_t machine; /* See struct override. */
+    bool is_off;      /* Deletes the override. */
+    bool is_forced;   /* The target need not exist, and no token's share applies. For restoring a backup. */
 };
 
 /* ── format.c ── */
@@ -87,6 +89,10 @@ bool override_host_has(const struct override_host *h, const struct instance *i);
 const struct override *registry_next_override(const struct registry *r, uint64_t *cursor);
 /* Returns the override of a service's answer mode, or NULL. The service need not exist. */
 const struct override *registry_service_override(const struct registry *r, const char *service);
+/* Returns whether the host `own`, a TOKEN@HOST, has been drained by a machine other than `machine`, which is gone. */
+bool registry_drain_is_inherited(const struct registry *r, const char *own, uint64_t machine);
+/* Returns whether `own` has a client that is not silent, and is known to run on a machine other than `machine`. */
+bool registry_host_is_shared(const struct registry *r, const char *own, uint64_t machine);
 /* Applies the changed overrides to their targets. registry_step does so itself, except while a replica is loading.
  * `actor` may be NULL. After ERR_NOMEM, execute the effects and call it again. */
 int overrides_apply(struct registry *r, const struct actor *actor, struct effects *out);

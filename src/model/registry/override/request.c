@@ -27,6 +27,8 @@ static struct registry_setting *merge(const struct registry_setting *requested, 
         o.has_priority = old->has_priority;
         o.priority = old->priority;
     }
+    if (old->machine == 0) /* It may be an operator's drain, which no new machine must end. */
+        o.machine = 0;
     if (!o.has_reason) {
         o.has_reason = old->has_reason;
         strcpy(o.reason, old->reason);
