@@ -1,6 +1,7 @@
 """A working instance stays in DNS while its client cannot reach the server. The drill covers the default timing."""
 
 import contextlib
+import json
 import re
 import signal
 import socket
@@ -171,6 +172,27 @@ def test_one_silent_host_keeps_only_what_is_needed(site):
     write_secret(site.tokens, "admin admin-token-123 admin\n")
     reload(site.server)
     wait_until(lambda: site.serves(sole=[]), what="the lease of a revoked token expires")
+
+
+@pytest.mark.extended
+def test_a_dead_host_has_one_alert_that_outlasts_its_leases(site):
+    def alerts(*pattern):
+        rows = json.loads(site.cli("alerts", "--json", *pattern))
+        return sorted(row.get("service") or row["id"] for row in rows if row["gone"])
+
+    web, db = {"name": "web", "port": 80}, {"name": "db", "port": 81}
+    agents = [site.agent(address, web, db) for address in (A, B, C)]
+    wait_until(lambda: site.serves(web=[A, B, C], db=[A, B, C]))
+    for agent in agents[:2]:
+        agent.kill()
+    wait_until(lambda: alerts() == [f"host {A}", f"host {B}"])
+    assert alerts("web") == ["web", "web"]
+    site.server.restart()
+    stays(lambda: alerts() == [f"host {A}", f"host {B}"], 7)  # The server verifies saved alerts meanwhile.
+    site.cli("alerts", "dismiss", "*", A)
+    wait_until(lambda: alerts() == [f"host {B}"])
+    site.agent(B, web)
+    wait_until(lambda: alerts() == ["db"], what="what has not returned with its host gets an alert")
 
 
 def test_a_dead_agent_raises_an_alert_beside_a_live_client(server, start_agent, tmp_path):

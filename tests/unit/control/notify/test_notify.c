@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "control/notify/alerts.h"
+#include "control/notify/text.h"
 #include "tests/lib/c/heap.h"
 #include "tests/unit/control/notify/notify_fixture.h"
 
@@ -445,9 +446,81 @@ static void delivery_survives_allocation_failure(void **state)
     }
 }
 
+/* ── dead hosts ── */
+
+#define NOTIFIER(name, options) "[notify " name "]\ntype = syslog\n" options "\n"
+
+static char summary[NOTIFY_SUMMARY_MAX];
+
+static void note_summary(const struct notify_message *m)
+{
+    notify_summary(m, summary);
+}
+
+/* Registers an instance for a client on the host, which never renews it. */
+static void keep(const char *service, unsigned host, uint32_t lease_ms)
+{
+    char keeper[32];
+    snprintf(keeper, sizeof(keeper), "t@10.0.1.%u", host);
+    const struct spec_input in = {.address = keeper + 2, .port = "0", .lease_ms = lease_ms, .keeper = keeper};
+    struct event ev = {.type = EVENT_REGISTER, .service = service};
+    assert_int_equal(spec_new(&in, &spec_default_limits, &ev.u.reg.spec, NULL), 0);
+    ev.id = ev.u.reg.spec->id;
+    dns_fixture_event(&f.dns, &ev);
+    spec_unref(ev.u.reg.spec);
+}
+
+static void eighty_dead_hosts_make_one_message_and_a_service_still_pages(void **state)
+{
+    setup(NOTIFIER("ops", ""));
+    f.on_message = note_summary;
+    keep("web", 100, HOUR);
+    keep("sole", 1, 10000);
+    for (unsigned host = 1; host <= 80; host++) {
+        keep("web", host, 10000);
+        keep("db-main", host, 10000);
+    }
+    notify_advance(&f, 5 * MINUTE);
+    assert_int_equal(f.n_received, 1);
+    assert_string_equal(summary, "sole: down, 80 hosts silent");
+    notify_fixture_fini(&f);
+}
+
+static void a_host_reaches_the_notifiers_of_its_services_until_it_is_replaced(void **state)
+{
+    setup(NOTIFIER("web", "services = web") NOTIFIER("db", "services = db-*") NOTIFIER("leases", "events = expired"));
+    keep("web", 1, 10000);
+    notify_advance(&f, 5 * MINUTE);
+    const char *log = notify_log(&f);
+    assert_non_null(strstr(log, "web: degraded"));
+    assert_non_null(strstr(log, "leases: expired"));
+    assert_int_equal(f.n_received, 2);
+    notify_add(&f, "web", "c", 0);
+    notify_advance(&f, MINUTE);
+    assert_non_null(strstr(notify_log(&f), "web: removed"));
+    notify_fixture_fini(&f);
+}
+
+static void a_host_is_muted_with_its_services_and_ends_after_a_day(void **state)
+{
+    setup(NOTIFIER("ops", "repeat_interval = 1h"));
+    silence("web", HOUR);
+    keep("web", 1, 10000);
+    notify_advance(&f, 5 * MINUTE);
+    expect("");
+    notify_advance(&f, 23 * HOUR);
+    assert_int_equal(f.n_received, 1);
+    notify_advance(&f, 2 * HOUR);
+    assert_non_null(strstr(notify_log(&f), "ops: removed"));
+    notify_fixture_fini(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(eighty_dead_hosts_make_one_message_and_a_service_still_pages),
+        cmocka_unit_test(a_host_reaches_the_notifiers_of_its_services_until_it_is_replaced),
+        cmocka_unit_test(a_host_is_muted_with_its_services_and_ends_after_a_day),
         cmocka_unit_test(events_are_grouped_into_one_message),
         cmocka_unit_test(failure_within_group_wait_is_suppressed),
         cmocka_unit_test(crash_loop_is_one_alert_until_the_instance_is_stable),
