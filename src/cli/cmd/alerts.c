@@ -14,11 +14,13 @@ static void write_table(const struct reply *alerts, struct buf *out)
     struct screen_table t;
     char age[DURATION_TEXT_MAX];
     bool has_gone = false;
+    bool has_gone_host = false;
     screen_table_begin(&t, headers, false);
     for (size_t i = 0; i < alerts->n; i++) {
         const struct reply *alert = &alerts->items[i];
         const char *note = reply_field_is_true(alert, "gone") ? "gone" : "-";
         has_gone |= reply_field_is_true(alert, "gone");
+        has_gone_host |= reply_field_is_true(alert, "gone") && reply_field_text(alert, "service", NULL) == NULL;
         screen_cell(&t, reply_field_text(alert, "severity", "?"));
         screen_cell(&t, reply_field_text(alert, "event", "?"));
         screen_cell(&t, reply_field_text(alert, "service", "-"));
@@ -29,8 +31,9 @@ static void write_table(const struct reply *alerts, struct buf *out)
     }
     screen_table_end(&t, out);
     if (has_gone)
-        buf_puts(out, "\ngone: no longer registered; if it will not return, run `rollcall alerts dismiss SERVICE`,\n"
-                      "or for a host `rollcall alerts dismiss '*' ADDRESS`\n");
+        buf_puts(out, "\ngone: no longer registered; if it will not return, run `rollcall alerts dismiss SERVICE`\n");
+    if (has_gone_host)
+        buf_puts(out, "For a host, run `rollcall alerts dismiss '*' ADDRESS`.\n");
 }
 
 static int dismiss_alerts(struct cli *cli, const char *service, const char *instance)
