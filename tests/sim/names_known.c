@@ -23,6 +23,7 @@ static const struct known_error known_errors[] = {
     /* A firewall fails the server's check, which is accepted while the client is heard. Here the client is cut off
      * too, just before the instance goes down. It stays down, because only a success raises a grade. */
     {219, "cron", EMPTY_NAME, 50, 60},
+    {647, "cron", EMPTY_NAME, 42, 43},
     {987, "cron", EMPTY_NAME, 56, 59},
 
     /* One instance hangs or returns errors, and a firewall or a cut makes working ones doubtful too. The doubtful ones

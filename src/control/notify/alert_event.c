@@ -251,7 +251,7 @@ struct alert *update_alert(struct alert_tracker *tracker, struct alert *alert, s
         alert->n_expected = update->event.n_served + 1;
     if (update->n_crashes > 0)
         note_crash(table, alert, update->n_crashes, update->event.wall_us);
-    host_alert_merge(tracker, alert, update->spec != NULL ? update->spec : alert->newest->spec, update->event.wall_us);
+    host_alert_merge(tracker, alert, update);
     return alert;
 }
 
@@ -472,7 +472,7 @@ void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us)
             recall_alert(tracker, event, wall_us);
     }
     LIST_FOR_EACH (struct alert, alert, &tracker->alerts.unverified, unverified)
-        host_alert_merge(tracker, alert, alert->newest->spec, wall_us);
+        host_alert_merge(tracker, alert, &(struct alert_update){.event.wall_us = wall_us, .skips_history = true});
     recall_crashes(tracker);
     /* The restart has ended the timing of outages, and a last resort may not change again for a day. */
     const struct registry *r = tracker->registry;

@@ -148,7 +148,7 @@ struct alert *alert_tracker_restore(struct alert_tracker *tracker, const struct 
                                     enum alert_severity severity);
 /* Rebuilds the alerts of instances and services from the restored history, after a restart. The notifiers' saved state
  * may lack them, and the registry does not tell whether a start allowance is over. The active ones are marked
- * unverified. Also resumes crash loops. Adds only events about hosts to the history. */
+ * unverified. Also resumes crash loops. Adds no events to the history. */
 void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us);
 /* Returns the latest event of an instance, or of a service if `id` is NULL. Returns NULL if it has no alert. */
 const struct alert_event *alert_latest(const struct alert_tracker *tracker, const char *service, const char *id);

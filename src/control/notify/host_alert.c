@@ -59,15 +59,17 @@ static struct alert *find_host_alert(const struct alert_tracker *tracker, const 
     return alerts_find(&tracker->alerts, NULL, subject);
 }
 
-/* Raises the host's alert, or resolves it if c.reason is NULL. */
-static void report(struct alert_tracker *tracker, const char *address, struct condition c, uint64_t wall_us)
+/* Raises or resolves the host's alert. The caller sets the kind, the reason and the time. Returns it, or NULL. */
+static struct alert *report(struct alert_tracker *tracker, const char *address, struct alert_update update)
 {
     char subject[HOST_SUBJECT_SIZE];
     snprintf(subject, sizeof(subject), CONDITION_HOST "%s", address);
-    c.subject = subject;
-    c.severity = SEVERITY_WARNING;
-    c.is_cluster_wide = true;
-    alert_tracker_condition(tracker, &c, wall_us);
+    update.event.subject = subject;
+    update.event.number = instance_event_number(registry_revision(tracker->registry));
+    update.event.severity = update.event.kind == ALERT_DEGRADED ? SEVERITY_WARNING : SEVERITY_INFO;
+    update.is_cluster_wide = true;
+    update.is_unregistered = true; /* The host may never return. */
+    return update_alert(tracker, alerts_find(&tracker->alerts, NULL, subject), &update);
 }
 
 void alert_tracker_judge_host(struct alert_tracker *tracker, const char *address, uint64_t wall_us)
@@ -81,10 +83,14 @@ void alert_tracker_judge_host(struct alert_tracker *tracker, const char *address
         alerts_set_unverified(&tracker->alerts, alert, false);
         return;
     }
-    struct condition c = {.is_removed = host == NULL || host->n_instances == 0};
-    if (host != NULL && host->n_silent > 0 && has_silent_instance(host, describe, reason))
-        c.reason = reason;
-    report(tracker, address, c, wall_us);
+    struct alert_event event = {.kind = ALERT_RESTORED, .wall_us = wall_us};
+    if (host == NULL || host->n_instances == 0) {
+        event.kind = ALERT_REMOVED;
+    } else if (host->n_silent > 0 && has_silent_instance(host, describe, reason)) {
+        event.kind = ALERT_DEGRADED;
+        event.reason = reason;
+    }
+    report(tracker, address, (struct alert_update){.event = event});
 }
 
 void host_alert_note_silence(struct alert_tracker *tracker, const struct instance *i)
@@ -107,15 +113,17 @@ static bool is_explained_by_host(const struct alert_tracker *tracker, const stru
     return host == NULL || host_is_silent(host);
 }
 
-void host_alert_merge(struct alert_tracker *tracker, struct alert *alert, const struct instance_spec *spec,
-                      uint64_t wall_us)
+void host_alert_merge(struct alert_tracker *tracker, struct alert *alert, const struct alert_update *cause)
 {
     char reason[ERR_TEXT_MAX];
+    const struct instance_spec *spec = cause->spec != NULL ? cause->spec : alert->newest->spec;
     struct alert *host_alert = NULL;
     if (is_explained_by_host(tracker, alert, spec)) {
         describe(reason, alert->newest->event.service, spec);
-        report(tracker, spec_keeper_host(spec), (struct condition){.reason = reason}, wall_us);
-        host_alert = find_host_alert(tracker, spec_keeper_host(spec));
+        const struct alert_update update = {
+            .event = {.kind = ALERT_DEGRADED, .reason = reason, .wall_us = cause->event.wall_us},
+            .skips_history = cause->skips_history};
+        host_alert = report(tracker, spec_keeper_host(spec), update);
     }
     alerts_merge(&tracker->alerts, alert, is_raised(host_alert) ? host_alert : NULL);
 }

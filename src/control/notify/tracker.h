@@ -78,10 +78,9 @@ struct alert *update_alert(struct alert_tracker *tracker, struct alert *alert, s
 
 /* host_alert.c */
 
-/* Merges the alert of an instance into that of its host, which is raised if necessary, or takes it out again. `spec` is
- * the instance's latest, or NULL. Does nothing for other alerts. */
-void host_alert_merge(struct alert_tracker *tracker, struct alert *alert, const struct instance_spec *spec,
-                      uint64_t wall_us);
+/* Merges the alert of an instance into that of its host, which is raised if necessary, or takes it out again.
+ * Does nothing for other alerts. */
+void host_alert_merge(struct alert_tracker *tracker, struct alert *alert, const struct alert_update *cause);
 /* Has the alert of a silent instance's host evaluated again, because it may now concern another notifier. */
 void host_alert_note_silence(struct alert_tracker *tracker, const struct instance *i);
 

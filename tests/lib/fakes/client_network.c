@@ -162,8 +162,7 @@ static void serve(struct connection *c, const struct reply *request)
 {
     struct buf entry = {0};
     buf_printf(&entry, "%c:", (int)('a' + (c->server - net.servers)));
-    /* MACHINE and its value depend on the machine that runs the test. */
-    for (size_t i = 0; i < request->n && strcmp(request->items[i].text, "MACHINE") != 0; i++)
+    for (size_t i = 0; i < request->n; i++)
         buf_printf(&entry, " %s", request->items[i].text);
     bool is_hello = strcmp(request->items[0].text, "HELLO") == 0;
     bool is_heartbeat = strcmp(request->items[0].text, "HEARTBEAT") == 0;

@@ -73,7 +73,8 @@ static void put_next_reply(struct buf *out)
 static void serve(const struct reply *request, struct buf *out)
 {
     putchar('>');
-    for (size_t i = 0; i < request->n; i++)
+    /* MACHINE and its value depend on the machine that runs the test. */
+    for (size_t i = 0; i < request->n && strcmp(request->items[i].text, "MACHINE") != 0; i++)
         printf(" %s", request->items[i].text);
     putchar('\n');
     put_next_reply(out);
@@ -190,7 +191,7 @@ static void alerts_are_listed_with_their_notes(void **state)
            "warning   lost   web      a        5s   -     why\n");
     expect("alerts", CLI_OK,
            "> ALERTS LIST *\n< [{'gone':true,'reason':'x'},{'silenced':true,'reason':'y'}]\n"
-           "... gone      x\n... silenced  y\n\ngone: no longer registered; ...\n");
+           "... gone      x\n... silenced  y\n\ngone: no longer registered; ...\nFor a host, ...\n");
 }
 
 static void a_dismissal_fails_if_nothing_matches(void **state)
