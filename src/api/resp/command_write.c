@@ -213,7 +213,7 @@ enum command_outcome command_renew(struct command_call *call)
     return COMMAND_EVENT;
 }
 
-/* Reads a final "MACHINE number" after at least `n_fixed` arguments, and returns the number of arguments that remain. */
+/* Reads a final "MACHINE number" after at least `n_fixed` arguments, and returns how many arguments remain. */
 static size_t take_machine(const struct command_call *call, size_t n_fixed, uint64_t *machine)
 {
     *machine = 0;

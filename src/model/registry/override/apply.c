@@ -101,7 +101,7 @@ static bool is_abandoned(const struct instance *i)
     return i->is_silent && (!is_up || spec_is_checked_by_server(i->spec, i->service->policy.check));
 }
 
-/* Returns whether a client that is not on `machine` still keeps an instance of `own`. With `counts_unknown`, so does one
+/* Returns whether a client on another machine still keeps an instance of `own`. With `counts_unknown`, so does one
  * whose machine is unknown, unless it has arrived at another node during the drain. The clients of a new machine would
  * otherwise wait for each other. */
 static bool has_other_machine(const struct registry *r, const char *own, uint64_t machine, bool counts_unknown)
