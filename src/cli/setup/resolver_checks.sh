@@ -43,12 +43,12 @@ uses_dns_over_tls() {
 check_resolved_transport() {
     if uses_dns_over_tls; then
         report error "systemd-resolved uses DNSOverTLS, but the local resolver sends queries unencrypted" \
-            "Let unbound or stubby on 127.0.0.1 encrypt them, and set DNS=127.0.0.1, Domains=~. and DNSOverTLS=no." \
+            "Let unbound or stubby on 127.0.0.2 encrypt them, and set DNS=127.0.0.2, Domains=~. and DNSOverTLS=no." \
             "See \"Encrypted DNS\" in configuring-hosts.md."
     elif [[ $(list_sources "$(list_default_links)") =~ ([0-9.]+\.[0-9]+|\[[^]]*\]):[0-9]+ ]]; then
         report error "systemd-resolved has the name server ${BASH_REMATCH[0]}, but the local resolver drops its port" \
             "Remove it from DNS=, keep Domains=, and put these lines into $resolver_dir/conf.d/own.conf." \
-            "If that server is for all names, omit DOMAIN." \
+            "Create that directory first. If the server is for all names, omit DOMAIN." \
             "  [forward DOMAIN]" "  upstreams = ${BASH_REMATCH[0]}"
     fi
 }
@@ -92,14 +92,23 @@ report_blocked_bridge() { # BRIDGE
         "  nft insert rule inet filter forward iifname rollcall0 oifname $1 accept" \
         "  nft insert rule ip nat postrouting ip saddr $subnet oifname rollcall0 masquerade" \
         "Also add the rules to the firewall's configuration, or containers lose DNS at its next start."
-    [ -e "$loopback_flag" ] || echo "  Without $loopback_address, each other bridge needs such rules too."
+    [ -e "$loopback_flag" ] || echo "  Without $loopback_address, each new network needs such rules too."
+}
+
+ask_docker() { is_active docker && timeout 10 docker "$@"; } 2>/dev/null # A request would start a stopped engine.
+
+# Docker's other networks use the loopback address, if there is one. Podman's older CNI masquerades only real
+# containers, and so cannot be probed.
+list_bridges() {
+    echo docker0 podman0
+    [ -e "$loopback_flag" ] || ask_docker network ls --format '{{.Internal}} {{.ID}}' | sed -n 's/^false /br-/p'
 }
 
 check_firewall() {
     local bridge
     [ $EUID -eq 0 ] && responds "${container_addresses[0]}" || return 0
-    for bridge in docker0 podman0; do # Podman's older CNI masquerades only real containers, and so cannot be probed.
-        responds_on_bridge $bridge || report_blocked_bridge $bridge
+    for bridge in $(list_bridges); do
+        responds_on_bridge "$bridge" || report_blocked_bridge "$bridge"
     done
     if iptables -t nat -C POSTROUTING -o rollcall0 -j MASQUERADE >/dev/null 2>&1; then
         report warning "the firewall rules that release 1.2 suggested let other hosts query the local resolver" \
@@ -110,14 +119,14 @@ check_firewall() {
 # ── once the host uses it ──
 
 list_own_servers() {
-    without_block "$resolv_conf" | awk '$1 == "nameserver" { print $2 }'
+    without_block "$resolv_conf" | awk '$1 == "nameserver" && $2 != "127.0.0.53" { print $2 }'
     [ ! -e "$resolved_drop_in" ] || list_sources "$(list_default_links)"
 }
 
 list_servers_on_this_host() {
     local each
     for each in $(list_own_servers); do
-        if is_this_host "$each" && [ "$each" != 127.0.0.53 ] && ! is_rollcall_server "$each"; then
+        if is_this_host "$each" && ! is_rollcall_server "$each"; then
             echo "$each"
         fi
     done
@@ -144,10 +153,8 @@ check_own_servers() {
         is_rollcall_server "$each" || return 0
     done
     report warning "this host has no name server besides rollcall, so other names fail too while rollcall is down" \
-        "Put your network's name servers into the marked lines of $resolv_conf, in place of rollcall's."
+        "Put your network's name servers in place of rollcall's, in the marked lines of $resolv_conf or in DNS=."
 }
-
-ask_docker() { timeout 10 docker "$@" 2>/dev/null; }
 
 # Succeeds if the network has containers, and each has its own name servers.
 has_own_dns() { # NETWORK
@@ -159,8 +166,7 @@ has_own_dns() { # NETWORK
 # Before release 26, Docker reaches a loopback name server from the host even for these networks (CVE-2024-29018).
 check_internal_networks() {
     local version network
-    [ -e "$loopback_flag" ] && is_active docker 2>/dev/null || return 0 # A request could start it.
-    version=$(ask_docker version -f '{{.Server.Version}}') || return 0
+    [ -e "$loopback_flag" ] && version=$(ask_docker version -f '{{.Server.Version}}') || return 0
     [ "${version%%.*}" -lt 26 ] || return 0
     for network in $(ask_docker network ls --format '{{.Internal}} {{.Name}}' | sed -n 's/^true //p'); do
         has_own_dns "$network" ||

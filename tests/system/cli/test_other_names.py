@@ -21,8 +21,7 @@ pytestmark = pytest.mark.third_party
 MISSING = ["missing.example.com", "missing.corp.example", "10.99.0.200", "203.0.113.200"]
 SHORT = ["wiki", "web", "app", "localhost"]
 OTHER_NAMES = [*PUBLIC, *BLOCKED, *INTERNAL, *LAB, *MISSING, *SHORT, "printer.lan"]
-UNBOUND = """remote-control: control-enable: no
-    server: username: "" module-config: iterator do-ip6: no unblock-lan-zones: yes"""
+UNBOUND = 'remote-control: control-enable: no server: username: "" do-ip6: no'
 AGAIN = "Run `sudo rollcall resolver enable` again"
 
 
@@ -100,12 +99,14 @@ def resolved_with_a_proxy_for_all_names(site):
         openssl req -x509 -newkey ed25519 -nodes -subj /CN=dns.quad9.net -keyout /etc/tls.key -out /etc/tls.pem
         cp /etc/tls.pem /etc/ssl/certs/ca-certificates.crt""")
     site.write("/etc/provider.conf", f"""{UNBOUND} interface: 9.9.9.9@853 access-control: 0.0.0.0/0 allow
+        module-config: iterator unblock-lan-zones: yes local-zone: home.arpa. nodefault local-zone: test. nodefault
         tls-service-key: /etc/tls.key tls-service-pem: /etc/tls.pem forward-zone: name: . forward-addr: {ROUTER}\n""")
     site.write("/etc/unbound.conf", f"{UNBOUND} include: /etc/unbound/unbound.conf.d/tls.conf\n")
     site.install("unbound")
     site.start_resolved("DNS=9.9.9.9\nDNSOverTLS=yes", link=f"DNS={OPEN_DNS}")
     for name in "provider", "unbound":
         site.start_unit(name, f"unbound -d -p -c /etc/{name}.conf", "notify", "online.service")
+    assert all(any(site.look_up(name)) for name in INTERNAL)
 
 
 ONE_SOURCE = [static_file, other_subnet, own_server, own_dnsmasq, resolved_with_one_link, resolved_with_global_servers,
@@ -252,6 +253,15 @@ def test_internal_networks_and_guests_are_announced(site):
     for cured in "version=20.10.24 n_dns=1", "version=26.1.5 n_dns=0":
         site.write("/etc/docker.env", cured)
         assert site.complaints() == ""
+
+
+def test_without_the_loopback_address_every_network_is_probed(site):
+    site.write("/usr/local/bin/docker", "#!/bin/sh\necho false 0123456789ab\n").chmod(0o755)
+    site.start_unit("docker", "sleep 1h")
+    site.host.run(BRIDGE.replace("docker0", "br-0123456789ab"))
+    site.install("dnsmasq")
+    site.start_unit("dnsmasq", "dnsmasq --conf-file= --no-resolv", "forking")  # on 0.0.0.0
+    assert "containers on br-0123456789ab cannot reach" in refusal(site)
 
 
 def test_the_doctor_notices_a_missing_domain_and_an_old_set_up(site):
