@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/backoff.h"
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/must.h"
@@ -28,6 +29,9 @@
 #define SYN_BURST           64  /* after this many at once. */
 /* The ports of an address that take turns in a burst. A single one may drop SYNs because its backlog is full. */
 #define PROVEN_MAX 3
+/* The pause between rounds of first probes at an address that answers none. It doubles each time. */
+#define RETRY_MIN_MS 60000
+#define RETRY_MAX_MS (16 * 60000)
 
 enum phase { PHASE_IDLE, PHASE_FIRST_PROBE, PHASE_BURST, PHASE_SUSPECTED };
 
@@ -62,6 +66,8 @@ struct address_watch {
     enum phase phase;
     uint64_t last_old_probe;  /* Probes up to this one belong to earlier phases. */
     uint8_t n_sent, n_missed; /* SYNs of this phase. */
+    uint8_t n_failed;         /* Ports that have not answered in this round of first probes. */
+    uint64_t retry_ms;        /* The latest pause between such rounds, or 0. */
     bool is_confirmed;        /* A peer has had no answer either, in this burst. */
 };
 
@@ -93,6 +99,7 @@ struct suspicions {
     struct probe_budget budget;
     struct check_spec *port_probe;
     uint64_t seed, last_probe;
+    uint64_t now_ms;          /* As of the latest suspicions_next_task. */
     uint64_t bucket_empty_us; /* Of the rate limit. */
     uint64_t resume_ms;       /* When that limit allows the next SYN. */
 };
@@ -206,13 +213,27 @@ static void enter(struct suspicions *s, struct address_watch *w, enum phase phas
 /* Starts the first probe of another port if it is needed, and if this node may later have a reason for a burst. */
 static void consider_first_probe(struct suspicions *s, struct address_watch *w)
 {
-    if (w->phase != PHASE_IDLE || list_is_empty(&w->untried))
+    if (w->phase != PHASE_IDLE)
         return;
     unsigned n_proven = 0;
     LIST_FOR_EACH (const struct port_watch, port, &w->proven, link)
         n_proven++;
-    if (n_proven < PROVEN_MAX && (s->is_clustered || wheel_is_armed(&w->client->late)))
+    bool is_needed = !list_is_empty(&w->untried) && n_proven + w->n_failed < PROVEN_MAX;
+    if (is_needed && (s->is_clustered || wheel_is_armed(&w->client->late))) {
         enter(s, w, PHASE_FIRST_PROBE);
+    } else if (n_proven == 0 && w->n_failed > 0 && !wheel_is_armed(&w->next_syn)) {
+        w->retry_ms = backoff_double(w->retry_ms, RETRY_MIN_MS, RETRY_MAX_MS);
+        wheel_arm(&s->pauses, &w->next_syn, s->now_ms + w->retry_ms);
+    }
+}
+
+static void retry_first_probes(struct suspicions *s, struct address_watch *w)
+{
+    LIST_FOR_EACH_SAFE (struct port_watch, port, &w->others, link)
+        if (port->is_usable)
+            list_move(&w->untried, &port->link);
+    w->n_failed = 0;
+    consider_first_probe(s, w);
 }
 
 static void end_phase(struct suspicions *s, struct address_watch *w)
@@ -349,6 +370,8 @@ static void set_usable(struct suspicions *s, struct port_watch *port, bool is_us
         return;
     struct address_watch *w = port->address;
     bool ends_first_probe = w->phase == PHASE_FIRST_PROBE && next_port(w) == port;
+    if (is_usable)
+        w->n_failed = 0;
     port->is_usable = is_usable;
     port->is_suspected = false;
     list_move(is_usable ? &w->untried : &w->others, &port->link);
@@ -498,10 +521,14 @@ bool suspicions_next_task(struct suspicions *s, uint64_t now_ms, struct suspicio
             .action = port->action, .job.instance = port->instance, .key = port->address->node.hash};
         return true;
     }
+    s->now_ms = now_ms;
     handle_late_heartbeats(s, now_ms);
     for (struct wheel_entry *timer; (timer = wheel_pop(&s->pauses, now_ms)) != NULL;) {
         struct address_watch *w = CONTAINER_OF(timer, struct address_watch, next_syn);
-        fair_push(w->client->share, &w->waiting);
+        if (w->phase == PHASE_IDLE)
+            retry_first_probes(s, w);
+        else
+            fair_push(w->client->share, &w->waiting);
     }
     if (fair_is_empty(&s->waiting))
         return false;
@@ -524,8 +551,10 @@ uint64_t suspicions_next_ms(const struct suspicions *s)
 
 static void give_up(struct suspicions *s, struct address_watch *w)
 {
-    if (w->phase == PHASE_FIRST_PROBE)
+    if (w->phase == PHASE_FIRST_PROBE) {
         list_move(&w->others, &next_port(w)->link);
+        w->n_failed++;
+    }
     end_phase(s, w);
 }
 
@@ -555,6 +584,7 @@ void suspicions_probe_done(struct suspicions *s, uint64_t probe, const struct pr
     if (probe_has_reached_host(result)) {
         if (w->phase == PHASE_FIRST_PROBE)
             list_move(&w->proven, &next_port(w)->link);
+        w->retry_ms = 0;
         note_alive(s, w);
     } else if (result->kind == FAILURE_TIMEOUT) {
         note_miss(s, w);

@@ -132,6 +132,16 @@ static void an_address_that_has_never_answered_is_not_suspected(void **state)
     assert_int_equal(n_raised, 0);
 }
 
+static void an_unreachable_address_is_tried_at_three_ports_and_again_later(void **state)
+{
+    const struct instance *i = keep(1, 1, 10);
+    assert_int_equal(run(60000, NONE), 3 * 3);
+    assert_int_equal(run(200000, ALL), 3);
+    suspicions_node_failed(suspicions);
+    run(2000, NONE);
+    assert_true(suspicions_include(i));
+}
+
 static void a_rack_is_suspected_within_two_seconds(void **state)
 {
     for (unsigned host = 1; host <= 333; host++)
@@ -164,6 +174,7 @@ int main(void)
         TEST(a_client_that_disconnects_is_not_late),
         TEST(one_port_that_answers_speaks_for_its_address),
         TEST(an_address_that_has_never_answered_is_not_suspected),
+        TEST(an_unreachable_address_is_tried_at_three_ports_and_again_later),
         TEST(a_rack_is_suspected_within_two_seconds),
         TEST(a_token_with_6000_instances_delays_no_other),
     };
