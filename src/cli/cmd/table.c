@@ -288,7 +288,7 @@ const struct cli_command cli_commands[] = {
                    "server's host.\n"
                    "storage_quota=SIZE (default: 96m) and rate_quota=SIZE (per second, default: 100k) change its\n"
                    "quotas.\n"
-                   "`rollcall status registry` shows what each token uses.\n",
+                   "`rollcall status tokens` shows what each token uses.\n",
         .example = "create deploy 'write=web,api-*'",
         .options = token_options,
         .run = cli_cmd_token,

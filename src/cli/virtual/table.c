@@ -18,8 +18,9 @@
 #include "platform/net/socket_address.h"
 
 #define RETAIN_MS        30000
+#define READ_ALL_MAX_MS  300000
 #define READ_ALL_MS      60000 /* Neither WATCH nor INFO reveals that the shares of the regions drift. */
-#define READ_TARGET_MS   60    /* The least time per target, so that the traffic does not grow with the services. */
+#define READ_TARGET_MS   60    /* The time per target between those bounds, which saves traffic in a large fleet. */
 #define SINGLE_READS_MAX 16    /* If more addresses are stale, one request reads them all. */
 #define HANDOVER_MS      15000 /* An instance that has shared a tag for longer has not newly gained it. */
 #define WEIGHT_MAX       (UINT64_C(1) << 40)
@@ -364,7 +365,7 @@ static int read_all(struct virtual_table *t, struct client *c, struct err *e)
     uint64_t n_targets = 0;
     for (size_t i = 0; i < t->n; i++)
         n_targets += t->entries[i].n_targets;
-    t->read_all_ms = clock_mono_ms() + MAX(READ_ALL_MS, n_targets * READ_TARGET_MS);
+    t->read_all_ms = clock_mono_ms() + MAX(READ_ALL_MS, MIN(n_targets * READ_TARGET_MS, READ_ALL_MAX_MS));
     size_t n_kept = 0;
     for (struct virtual_entry *v = t->entries; v < t->entries + t->n; v++) {
         if (is_retained(t, v)) {
