@@ -7,6 +7,7 @@
 #include "base/must.h"
 #include "base/text/cstr.h"
 #include "model/registry/emit.h"
+#include "model/registry/host.h"
 #include "model/registry/write/commit.h"
 
 /* ── the handler for SETTING_OVERRIDE ── */
@@ -107,17 +108,38 @@ static bool drains_whole_host(const struct override *o)
     return o->target == OVERRIDE_HOST && strchr(o->host, '@') == NULL;
 }
 
+/* Returns the first drain that a machine has set for itself with this token, and whose address has no client left, or
+ * NULL. Nobody ends the drain of a terminated machine. */
+static const struct override *find_departed_drain(const struct registry *r, const char *token)
+{
+    uint64_t cursor = 0;
+    for (const struct setting_entry *e; (e = setting_entry_next(&r->settings, &cursor)) != NULL;) {
+        const struct override *o = &e->value.override;
+        if (e->kind != SETTING_OVERRIDE || e->n_writes > 0 || o->machine == 0 || strcmp(o->token, token) != 0)
+            continue;
+        const char *at = strrchr(o->host, '@');
+        if (at != NULL && registry_host(r, at + 1) == NULL)
+            return o;
+    }
+    return NULL;
+}
+
 /* Returns ERR_LIMIT if there is no room for `o` as a new override. A token's share does not limit host drains and
- * forced overrides, because they need the right to write all services. */
-static int check_limits(const struct registry *r, const struct override *o, bool is_forced, struct err *e)
+ * forced overrides, because they need the right to write all services. Sets *displaced if a drain must make room. */
+static int check_limits(const struct registry *r, const struct override *o, bool is_forced,
+                        const struct override **displaced, struct err *e)
 {
     bool drains_host = drains_whole_host(o);
     uint32_t max = OVERRIDES_MAX;
     if (!drains_host)
         max -= OVERRIDES_RESERVED;
     bool is_limited_by_share = !drains_host && !is_forced && o->token[0] != '\0';
-    if (is_limited_by_share && has_used_share(r, o->token, max))
-        return err_set(e, ERR_LIMIT, "token \"%s\" has used its share of the overrides; reset obsolete ones", o->token);
+    if (is_limited_by_share && has_used_share(r, o->token, max)) {
+        *displaced = find_departed_drain(r, o->token);
+        if (*displaced == NULL)
+            return err_set(e, ERR_LIMIT, "token \"%s\" has used its share of the overrides; reset obsolete ones",
+                           o->token);
+    }
     if (r->settings.n_entries[SETTING_OVERRIDE] >= max)
         return err_set(e, ERR_LIMIT, "the limit of %u overrides is reached; reset those that are obsolete", max);
     return 0;
@@ -125,7 +147,7 @@ static int check_limits(const struct registry *r, const struct override *o, bool
 
 /* Validates the request, and builds the setting to write. It points into `buffers`. */
 static int read_request(const struct registry *r, const struct event *ev, struct override_encoding *buffers,
-                        struct registry_setting *out, struct err *e)
+                        struct registry_setting *out, const struct override **displaced, struct err *e)
 {
     const struct override_request *q = &ev->u.override;
     struct override o;
@@ -145,7 +167,7 @@ static int read_request(const struct registry *r, const struct event *ev, struct
     if (!q->is_forced)
         rc = check_target(r, ev, &o, e);
     if (rc == 0 && !q->is_off)
-        rc = check_limits(r, &o, q->is_forced, e);
+        rc = check_limits(r, &o, q->is_forced, displaced, e);
     return rc;
 }
 
@@ -159,16 +181,33 @@ static int check_write_rate(struct registry *r, const struct event *ev, uint64_t
     return quota_admit_change(r, ev->actor, now_ms, e);
 }
 
+/* If this fails, the token exceeds its share by one. */
+static void delete_displaced(struct registry *r, const struct override *drain, const struct actor *actor,
+                             uint64_t now_ms, struct effects *out)
+{
+    struct override_encoding buffers;
+    struct registry_setting deletion = override_encode(drain, &buffers);
+    deletion.value = NULL;
+    deletion.len = 0;
+    int rc = setting_submit(r, &(struct event){.actor = actor}, &deletion, now_ms, out);
+    must(rc == 0 || rc == ERR_NOMEM);
+}
+
 int override_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
 {
     struct override_encoding buffers;
     struct registry_setting setting;
     struct err e = {0};
-    int rc = read_request(r, ev, &buffers, &setting, &e);
+    const struct override *displaced = NULL;
+    int rc = read_request(r, ev, &buffers, &setting, &displaced, &e);
     if (rc == 0)
         rc = check_write_rate(r, ev, now_ms, &e);
-    if (rc == 0)
-        return setting_submit(r, ev, &setting, now_ms, out);
+    if (rc == 0) {
+        rc = setting_submit(r, ev, &setting, now_ms, out);
+        if (rc == 0 && displaced != NULL)
+            delete_displaced(r, displaced, ev->actor, now_ms, out);
+        return rc;
+    }
     rc = effects_reserve(out, 1, 1);
     if (rc != 0)
         return rc;

@@ -1,5 +1,6 @@
 unit_tests += \
 	tests/unit/model/registry/test_check \
+	tests/unit/model/registry/test_departed_drains \
 	tests/unit/model/registry/test_grade \
 	tests/unit/model/registry/test_stored_evidence \
 	tests/unit/model/registry/test_override \
@@ -11,6 +12,7 @@ unit_tests += \
 
 tests_unit_model_registry_test_check_SOURCES = tests/unit/model/registry/test_check.c $(heap)
 tests_unit_model_registry_test_check_LDFLAGS = $(WRAP_HEAP)
+tests_unit_model_registry_test_departed_drains_SOURCES = tests/unit/model/registry/test_departed_drains.c $(dns_fixture)
 tests_unit_model_registry_test_grade_SOURCES = tests/unit/model/registry/test_grade.c
 tests_unit_model_registry_test_stored_evidence_SOURCES = tests/unit/model/registry/test_stored_evidence.c
 tests_unit_model_registry_test_override_SOURCES = tests/unit/model/registry/test_override.c $(heap) $(registry_fixture)
