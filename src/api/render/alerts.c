@@ -40,7 +40,8 @@ void render_alerts(struct writer *w, const char *key, const struct render_contex
     for (int severity = SEVERITY_CRITICAL; severity >= SEVERITY_INFO; severity--) {
         const struct alert *alert = NULL;
         while (n_written < max && (alert = alert_tracker_next(context->alerts, alert)) != NULL) {
-            if ((int)alert->severity == severity && is_shown(context, alert, pattern)) {
+            int rank = alert->host != NULL ? SEVERITY_INFO : (int)alert->severity; /* Merged ones displace no other. */
+            if (rank == severity && is_shown(context, alert, pattern)) {
                 write_alert(w, context, alert);
                 n_written++;
             }

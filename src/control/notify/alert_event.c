@@ -306,6 +306,7 @@ static struct alert *add_saved_alert(struct alert_tracker *tracker, const struct
     }
     alert->severity = severity;
     alert->is_cluster_wide = saved->service != NULL;
+    alert->has_lost_parts = alert_event_host(saved) != NULL && alert_is_active(alert);
     alerts_set_unverified(&tracker->alerts, alert, alert_is_active(alert));
     return alert;
 }

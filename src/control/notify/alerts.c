@@ -344,16 +344,13 @@ void alerts_merge(struct alert_table *table, struct alert *alert, struct alert *
     }
 }
 
-void alerts_unmerge_all(struct alert_table *table, struct alert *host)
-{
-    LIST_WHILE_FIRST (struct alert, part, &host->merged, in_host)
-        alerts_merge(table, part, NULL);
-}
-
 void alerts_remove(struct alert_table *table, struct alert *alert)
 {
+    if (alert->host != NULL)
+        alert->host->has_lost_parts = true;
     alerts_merge(table, alert, NULL);
-    alerts_unmerge_all(table, alert);
+    LIST_WHILE_FIRST (struct alert, part, &alert->merged, in_host)
+        alerts_merge(table, part, NULL);
     alerts_set_unverified(table, alert, false);
     map_remove(&table->by_key, &alert->by_key);
     list_remove(&alert->link);
@@ -433,7 +430,7 @@ void alerts_expire(struct alert_table *table, uint64_t now_ms, uint64_t after_ms
     LIST_WHILE_FIRST (struct alert, oldest, &table->evictable, evictable) {
         if (now_ms - oldest->evictable_ms < after_ms)
             return;
-        bool needs_recovery = oldest->group != NULL && alert_is_active(oldest);
+        bool needs_recovery = (oldest->group != NULL || oldest->has_lost_parts) && alert_is_active(oldest);
         if (needs_recovery) {
             oldest->end_reason = "it has been gone for a day";
             alerts_set_unverified(table, oldest, true);

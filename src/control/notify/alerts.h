@@ -80,6 +80,8 @@ struct alert {
     uint64_t matched;          /* bitmask of the notifiers whose filters match the alert */
     uint64_t excluded;         /* see struct condition */
     bool has_removed_instance; /* For a service that is down: a check's `remove=` has taken a failed instance. */
+    bool has_lost_parts;       /* For a host: a restart or a full table has taken alerts that were merged into it. */
+    bool has_outlived_client;  /* For an instance: it has failed long after its host fell silent. */
     bool is_recalled;          /* the restored history has an event of its subject */
     bool is_silenced;          /* a silence covers the alert */
     char key[];                /* normalised "service/id", "service/" or "/component" */
@@ -123,7 +125,6 @@ void alerts_update(struct alert_table *table, struct alert *alert, struct alert_
 void alerts_mark_changed(struct alert_table *table, struct alert *alert);
 /* Sets alert->host, which may be NULL. A host's alert that loses its last part is marked unverified. */
 void alerts_merge(struct alert_table *table, struct alert *alert, struct alert *host);
-void alerts_unmerge_all(struct alert_table *table, struct alert *host);
 /* Adds the alert to the list of those that may expire or make room in a full table, or removes it from that list. */
 void alerts_set_evictable(struct alert_table *table, struct alert *alert, bool is_evictable);
 /* Sets whether the alert must still be compared with the registry. */

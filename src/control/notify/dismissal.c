@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
 #include "control/notify/private.h"
 
 #define DISMISSAL_KEY "alerts"
@@ -14,13 +15,15 @@ static bool is_selected(const struct notify *n, const struct alert *alert, const
 {
     char address[ADDRESS_TEXT_MAX];
     const struct alert_event *event = &alert->newest->event;
-    if (!alert_is_loss(n->tracker, alert) || !notify_matches(service, event->service))
+    const struct alert *host = host_alert_is_gone(n->tracker, alert) ? alert : alert->host;
+    bool is_gone = host == alert || alert_is_loss(n->tracker, alert);
+    if (!is_gone || !notify_matches(service, cstr_or_empty(event->service)))
         return false;
     if (strcmp(instance, ANY_INSTANCE) == 0)
         return true;
     if (event->subject != NULL && label_equal(event->subject, instance))
         return true;
-    if (alert->host != NULL && label_equal(alert_event_host(&alert->host->newest->event), instance))
+    if (host != NULL && label_equal(alert_event_host(&host->newest->event), instance))
         return true;
     return event->spec != NULL && check_tags_contain(spec_address(event->spec, address), instance);
 }

@@ -85,7 +85,7 @@ static void track_allowance(struct allowances *all, const struct registry_change
     a->reason = i->state == STATE_CRITICAL ? strdup(change_health_reason(x, reason)) : NULL;
 }
 
-static bool is_starting(const struct alert_tracker *tracker, const struct instance *i)
+bool alert_awaits_start(const struct alert_tracker *tracker, const struct instance *i)
 {
     if (spec_is_container(i->spec))
         return i->state == STATE_STARTING;
@@ -98,7 +98,7 @@ void judge_instance(struct alert_tracker *tracker, const struct occasion *o, con
     struct alert *alert = alerts_find(&tracker->alerts, o->name, i->spec->id);
     struct alert_update update = update_for(o, i->spec->id, kind_of_state[i->state]);
     bool is_still_served = i->state == STATE_CRITICAL && instance_is_served(i);
-    if (is_starting(tracker, i) || is_still_served) {
+    if (alert_awaits_start(tracker, i) || is_still_served) {
         if (!is_raised(alert))
             return;
         update.event.kind = alert->newest->event.kind;
@@ -494,7 +494,7 @@ static void judge_change(struct alert_tracker *tracker, const struct occasion *o
         change_health_reason(x, reason);
     judge_instance(tracker, o, i, reason);
     if (i->is_silent)
-        host_alert_note_silence(tracker, i);
+        host_alert_note_silence(tracker, x, o->wall_us);
 
     struct alert_group *group = alerts_find_group(&tracker->alerts, o->name);
     bool has_become_healthy = instance_is_healthy(i) && !instance_state_is_healthy(x->old_state);

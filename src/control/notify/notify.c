@@ -99,14 +99,19 @@ static bool has_service_tag(const struct notify *n, const struct config_notify *
     return false;
 }
 
-/* An affected_fn for the options `services` and `tags` of a notifier. */
-static bool wants_instance(void *receiver, const char *service, const struct instance_spec *spec)
+struct host_filter {
+    const struct notify *notify;
+    const struct config_notify *config;
+};
+
+/* An affected_fn for the options `services` and `tags` of a notifier, and for the silences. */
+static bool wants_instance(void *arg, const char *service, const struct instance_spec *spec)
 {
-    const struct notify_receiver *to = receiver;
-    const struct config_notify *c = to->config;
+    const struct host_filter *filter = arg;
+    const struct config_notify *c = filter->config;
     if (c->n_services > 0 && !matches_any(c->services, c->n_services, service))
         return false;
-    return c->n_tags == 0 || has_tag(c, spec);
+    return (c->n_tags == 0 || has_tag(c, spec)) && !silence_covers_service(filter->notify, service);
 }
 
 /* Returns true if the alert passes the notifier's options `events`, `severity`, `services` and `tags`. */
@@ -116,9 +121,11 @@ static bool matches_filters(const struct notify *n, struct notify_receiver *to, 
     const struct alert_event *event = &alert->newest->event;
     if (!notify_wants_kind(to, event->kind) || alert->severity < c->severity)
         return false;
-    if (alert->host != NULL && notify_wants_kind(to, ALERT_DEGRADED)) /* It gets the host's alert instead. */
+    /* Alertmanager groups alerts itself, and routes them by the label `service`, which a host's alert lacks. */
+    bool prefers_host = notify_wants_kind(to, ALERT_DEGRADED) && c->format != CONFIG_FORMAT_ALERTMANAGER;
+    if (alert->host != NULL && prefers_host)
         return false;
-    if (host_alert_affects(n->tracker, alert, wants_instance, to))
+    if (host_alert_affects(n->tracker, alert, wants_instance, &(struct host_filter){n, c}))
         return true;
     if (c->n_services > 0) {
         if (event->service == NULL || !matches_any(c->services, c->n_services, event->service))
@@ -413,6 +420,8 @@ static void tick_receivers(struct notify *n, const struct loop_time *t)
 static void tick_tracker(struct notify *n, const struct loop_time *t)
 {
     uint64_t wait_ms = alert_tracker_tick(n->tracker, t->wall_us);
+    if (!list_is_empty(&n->silences)) /* When one ends, a host's alert may match another notifier. */
+        wait_ms = MIN(wait_ms, (uint64_t)MUTED_POLL_MS);
     n->tracker_ms = NEVER_MS;
     if (wait_ms != UINT64_MAX)
         n->tracker_ms = t->mono_ms + wait_ms;
@@ -681,7 +690,7 @@ void notify_totals(const struct notify *n, struct notify_totals *out)
     }
     LIST_FOR_EACH (const struct alert, alert, &n->alerts->all, link) {
         out->waiting += (unsigned)__builtin_popcountll(waiting_receivers(n, alert));
-        if (alert_is_active(alert))
+        if (alert_is_active(alert) && alert->host == NULL)
             out->active++;
     }
     for (size_t k = 0; k < ALERT_KINDS; k++)

@@ -329,8 +329,8 @@ static const struct option options[] = {
              "removed (a failed instance or service was removed, replaced or dismissed), service_down (a service has "
              "no healthy instance), service_up (the service recovered), shortage (a service has fewer healthy "
              "instances than min_instances, or none with a check tag that one had), degraded (the server has a problem "
-             "with its store, etcd, a node or a certificate) and restored (that problem or a shortage is resolved). "
-             "If empty, all events are sent. A recovery is sent "
+             "with its store, etcd, a node or a certificate, or a host is silent) and restored (that problem or a "
+             "shortage is resolved). If empty, all events are sent. A recovery is sent "
              "only to notifiers that received the original alert."},
     {"notify", "severity", &option_choice, AT(severity), .value = "info", .words = config_severity_words,
      .sharing = OPTION_SHARED,

@@ -281,7 +281,7 @@ void silences_tick(struct notify *n, const struct loop_time *t)
 }
 
 /* An alert about the server has an empty service name, which the pattern "*" matches. */
-static bool covers_service(const struct notify *n, const char *name)
+bool silence_covers_service(const struct notify *n, const char *name)
 {
     char service[SERVICE_NAME_MAX + 1];
     label_fold(name, service);
@@ -295,17 +295,17 @@ static bool covers_service(const struct notify *n, const char *name)
 
 static bool is_silenced(void *n, const char *service, const struct instance_spec *spec)
 {
-    return covers_service(n, service);
+    return silence_covers_service(n, service);
 }
 
 static bool is_audible(void *n, const char *service, const struct instance_spec *spec)
 {
-    return !covers_service(n, service);
+    return !silence_covers_service(n, service);
 }
 
 bool silence_covers(struct notify *n, const struct alert *alert)
 {
-    if (covers_service(n, cstr_or_empty(alert->newest->event.service)))
+    if (silence_covers_service(n, cstr_or_empty(alert->newest->event.service)))
         return true;
     return !host_alert_affects(n->tracker, alert, is_audible, n) &&
            host_alert_affects(n->tracker, alert, is_silenced, n);

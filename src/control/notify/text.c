@@ -238,19 +238,29 @@ static void add_phrases(struct line *l, const struct notify_message *m)
         add_phrase(l, m, &phrases[i]);
         before = ", ";
     }
-    if (counts_hosts(m))
-        add(l, "%s%" PRIu32 " hosts silent", before, m->n_silent_hosts);
+}
+
+/* Silent hosts come first, because they explain the rest, and a long summary loses its end. */
+static void add_events(struct line *l, const struct notify_message *m)
+{
+    struct line services = {0}, others = {0};
+    add_services(&services, m);
+    add_phrases(&others, m);
+    if (!counts_hosts(m))
+        add(l, "%s%s", services.text, others.text);
+    else if (others.len > 0)
+        add(l, "%" PRIu32 " hosts silent; %s%s", m->n_silent_hosts, services.text, others.text);
+    else
+        add(l, "%" PRIu32 " hosts %ssilent", m->n_silent_hosts, m->is_repeat ? "still " : "");
 }
 
 char *notify_summary(const struct notify_message *m, char out[NOTIFY_SUMMARY_MAX])
 {
     struct line l = {0};
-    if (m->is_test) {
+    if (m->is_test)
         add(&l, "test message for %s", m->notifier);
-    } else {
-        add_services(&l, m);
-        add_phrases(&l, m);
-    }
+    else
+        add_events(&l, m);
     for (char *c = l.text; *c != '\0'; c++)
         if (*c < ' ' || *c > '~')
             *c = '?';

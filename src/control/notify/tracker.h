@@ -81,11 +81,14 @@ struct alert *update_alert(struct alert_tracker *tracker, struct alert *alert, s
 /* Merges the alert of an instance into that of its host, which is raised if necessary, or takes it out again.
  * Does nothing for other alerts. */
 void host_alert_merge(struct alert_tracker *tracker, struct alert *alert, const struct alert_update *cause);
-/* Has the alert of a silent instance's host evaluated again, because it may now concern another notifier. */
-void host_alert_note_silence(struct alert_tracker *tracker, const struct instance *i);
+/* Has the alert of a silent instance's host evaluated again, because it may now concern another notifier. Keeps
+ * a failure apart from it if the instance has stayed healthy for long without its client. */
+void host_alert_note_silence(struct alert_tracker *tracker, const struct registry_change *x, uint64_t wall_us);
 
 /* judge.c */
 
+/* Returns true while the instance is in its start allowance. */
+bool alert_awaits_start(const struct alert_tracker *tracker, const struct instance *i);
 extern const enum alert_kind kind_of_state[]; /* by enum instance_state */
 
 /* Returns an occasion other than a change of the registry. */

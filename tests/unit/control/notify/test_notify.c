@@ -458,16 +458,40 @@ static void note_summary(const struct notify_message *m)
 }
 
 /* Registers an instance for a client on the host, which never renews it. */
-static void keep(const char *service, unsigned host, uint32_t lease_ms)
+static void keep_checked(const char *service, unsigned host, uint32_t lease_ms, const char *check)
 {
     char keeper[32];
     snprintf(keeper, sizeof(keeper), "t@10.0.1.%u", host);
-    const struct spec_input in = {.address = keeper + 2, .port = "0", .lease_ms = lease_ms, .keeper = keeper};
+    const struct spec_input in = {.address = keeper + 2,
+                                  .port = "0",
+                                  .lease_ms = lease_ms,
+                                  .keeper = keeper,
+                                  .checks = &check,
+                                  .n_checks = check != NULL};
     struct event ev = {.type = EVENT_REGISTER, .service = service};
     assert_int_equal(spec_new(&in, &spec_default_limits, &ev.u.reg.spec, NULL), 0);
     ev.id = ev.u.reg.spec->id;
     dns_fixture_event(&f.dns, &ev);
     spec_unref(ev.u.reg.spec);
+}
+
+static void keep(const char *service, unsigned host, uint32_t lease_ms)
+{
+    keep_checked(service, host, lease_ms, NULL);
+}
+
+/* Does for host 1 what the server's periodic self-check does. */
+static void judge_host(void)
+{
+    alert_tracker_judge_host(f.nodes[0].events, "10.0.1.1", notify_now(&f).wall_us);
+}
+
+static void expect_soon(const char *part)
+{
+    notify_advance(&f, 5 * MINUTE);
+    const char *log = notify_log(&f);
+    if (strstr(log, part) == NULL)
+        fail_msg("expected \"%s\" in \"%s\"", part, log);
 }
 
 static void eighty_dead_hosts_make_one_message_and_a_service_still_pages(void **state)
@@ -482,7 +506,10 @@ static void eighty_dead_hosts_make_one_message_and_a_service_still_pages(void **
     }
     notify_advance(&f, 5 * MINUTE);
     assert_int_equal(f.n_received, 1);
-    assert_string_equal(summary, "sole: down, 80 hosts silent");
+    assert_string_equal(summary, "80 hosts silent; sole: down");
+    struct notify_totals totals;
+    notify_totals(f.nodes[0].notify, &totals);
+    assert_int_equal(totals.active, 81);
     notify_fixture_fini(&f);
 }
 
@@ -515,12 +542,94 @@ static void a_host_is_muted_with_its_services_and_ends_after_a_day(void **state)
     notify_fixture_fini(&f);
 }
 
+static void a_returning_host_pages_only_for_what_fails_to_start(void **state)
+{
+    setup(NOTIFIER("ops", ""));
+    keep("web", 1, 10000);
+    keep("db-main", 1, 10000);
+    expect_soon("ops: degraded host");
+    keep_checked("web", 1, HOUR, "ttl 1d");
+    keep("db-main", 1, HOUR);
+    judge_host();
+    notify_advance(&f, 40000);
+    expect("");
+    expect_soon("critical web/");
+    notify_fixture_fini(&f);
+}
+
+static void alertmanager_gets_the_instances_of_a_dead_host(void **state)
+{
+    setup("[notify am]\ntype = webhook\nurl = http://127.0.0.1/\nformat = alertmanager\n");
+    keep("web", 1, 10000);
+    expect_soon("expired web/");
+    notify_fixture_fini(&f);
+}
+
+static void a_host_spares_the_notifier_of_a_silenced_service(void **state)
+{
+    setup(NOTIFIER("web", "services = web") NOTIFIER("db", "services = db-*"));
+    silence("web", 7 * MINUTE);
+    keep("web", 1, 10000);
+    keep("db-main", 1, 10000);
+    expect_soon("db: degraded host");
+    assert_int_equal(f.n_received, 1);
+    expect_soon("web: degraded host");
+    notify_fixture_fini(&f);
+}
+
+static void a_failure_long_after_the_agent_died_is_announced(void **state)
+{
+    setup(NOTIFIER("ops", ""));
+    keep_checked("web", 1, HOUR, "ttl 45m initial=passing");
+    notify_advance(&f, 37 * MINUTE);
+    judge_host();
+    expect_soon("ops: degraded host");
+    expect_soon("ops: critical web/");
+    notify_fixture_fini(&f);
+}
+
+static void a_dead_client_beside_a_live_one_is_reported_once(void **state)
+{
+    setup(NOTIFIER("ops", ""));
+    keep("db-main", 1, 10 * HOUR);
+    keep_checked("web", 1, HOUR, "ttl 37m initial=passing");
+    notify_advance(&f, 37 * MINUTE + 5000);
+    judge_host();
+    notify_advance(&f, MINUTE);
+    assert_int_equal(f.n_received, 1);
+    assert_null(strstr(notify_log(&f), "degraded"));
+    notify_fixture_fini(&f);
+}
+
+static void a_dead_host_outlasts_a_restart_by_a_day(void **state)
+{
+    setup(NOTIFIER("ops", "repeat_interval = 0"));
+    keep("web", 1, 10000);
+    expect_soon("ops: degraded host");
+    notify_restart(&f, 0);
+    notify_advance(&f, MINUTE);
+    notify_step(&f); /* Verifies the alert, */
+    notify_step(&f); /* and starts its day. */
+    notify_advance(&f, 23 * HOUR);
+    expect("");
+    notify_advance(&f, HOUR);
+    notify_step(&f);
+    expect_soon("removed host");
+    notify_fixture_fini(&f);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(eighty_dead_hosts_make_one_message_and_a_service_still_pages),
         cmocka_unit_test(a_host_reaches_the_notifiers_of_its_services_until_it_is_replaced),
         cmocka_unit_test(a_host_is_muted_with_its_services_and_ends_after_a_day),
+        cmocka_unit_test(a_returning_host_pages_only_for_what_fails_to_start),
+        cmocka_unit_test(alertmanager_gets_the_instances_of_a_dead_host),
+        cmocka_unit_test(a_host_spares_the_notifier_of_a_silenced_service),
+        cmocka_unit_test(a_failure_long_after_the_agent_died_is_announced),
+        cmocka_unit_test(a_dead_client_beside_a_live_one_is_reported_once),
+        cmocka_unit_test(a_dead_host_outlasts_a_restart_by_a_day),
         cmocka_unit_test(events_are_grouped_into_one_message),
         cmocka_unit_test(failure_within_group_wait_is_suppressed),
         cmocka_unit_test(crash_loop_is_one_alert_until_the_instance_is_stable),
