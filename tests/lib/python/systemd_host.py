@@ -27,7 +27,10 @@ mount -t overlay -o lowerdir=/,upperdir=upper,workdir=work overlay root
 mount --bind -o ro "$build" root/mnt
 chroot root bash -euc "$install"
 umount root/mnt
-[ ! -d "$tools" ] || mount --bind -o ro,X-mount.mkdir "$tools" "root$tools"
+if [ -d "$tools" ]; then # Every user of the host may run them.
+    mount --bind -o ro,X-mount.mkdir "$tools" "root$tools"
+    chroot root bash -c 'path=$0; while path=${path%/*} && [ -n "$path" ]; do chmod a+x "$path"; done' "$tools"
+fi
 echo installed
 exec cat
 """

@@ -109,7 +109,7 @@ def fill_token_usage(s):
         return [pairs(client)["address"] for client in tokens[name]["clients"]]
 
     connect(s, "reader").close()
-    sources = [f"127.1.{i // 250}.{i % 250 + 1}" for i in range(2050)]
+    sources = [f"127.1.{i // 250}.{i % 250 + 1}" for i in range(8192 + 2)]
     for source in sources:
         with socket.create_connection((s.registry_host, s.registry_port), source_address=(source, 0)) as c:
             c.sendall(encode("AUTH", secret("greedy")))
