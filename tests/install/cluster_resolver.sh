@@ -156,6 +156,7 @@ part_single() {
     unchanged_by d succeeds on d rollcall resolver enable --dry-run
     succeeds on d rollcall resolver enable
     fails prints warning on d rollcall resolver enable
+    eventually prints dhcpcd on d head -n 1 /etc/resolv.conf # The first renewal changes the comments.
     unchanged_by d succeeds on d rollcall resolver enable
     fails prints '^warning\|^error' on d rollcall doctor own
     reboot_d dhcpcd
