@@ -185,17 +185,6 @@ static void find_podman(const struct doctor *d, struct engine *out)
 
 /* ── the check ── */
 
-/* Returns true if the server at `address` says that this client may not use forwarding. */
-static bool prohibits_forwarding(const struct doctor *d, const char *address)
-{
-    struct dns_response r;
-    if (doctor_query(d, (struct dns_query){.address = address, .name = ".", .type = DNS_NS}, &r, NULL) != 0)
-        return false;
-    bool is_prohibited = r.ede == EDE_PROHIBITED;
-    dns_response_fini(&r);
-    return is_prohibited;
-}
-
 /* Queries one name server of the containers, and returns 0 if it works. A query to a bridge's address also has it as
  * its source, so the server's access lists treat it like one from a container. */
 static int test_server(struct doctor *d, const char *address, struct err *cause)
@@ -206,7 +195,7 @@ static int test_server(struct doctor *d, const char *address, struct err *cause)
         return err_set(cause, ERR_IO, "in a container, this address is the container itself");
     if (!doctor_resolves_domain(d, address, cause))
         return cause->code;
-    if (prohibits_forwarding(d, address))
+    if (doctor_is_prohibited(d, (struct dns_query){.address = address, .name = ".", .type = DNS_NS}))
         return err_set(cause, ERR_NOAUTH, "[forward] allow excludes them");
     return 0;
 }

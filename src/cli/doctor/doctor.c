@@ -255,6 +255,16 @@ int doctor_query(const struct doctor *d, struct dns_query q, struct dns_response
     return dns_query(&q, out, e);
 }
 
+bool doctor_is_prohibited(const struct doctor *d, struct dns_query q)
+{
+    struct dns_response r;
+    if (doctor_query(d, q, &r, NULL) != 0)
+        return false;
+    bool is_prohibited = r.ede == EDE_PROHIBITED;
+    dns_response_fini(&r);
+    return is_prohibited;
+}
+
 void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX])
 {
     static const char ede_other[] = "0 (";

@@ -107,6 +107,8 @@ int doctor_query(const struct doctor *d, struct dns_query q, struct dns_response
 /* Returns true if the name server (rollcalld if NULL) resolves the service domain's SOA. Otherwise sets `cause`, with
  * ERR_NOAUTH if this host is not allowed to query and ERR_UNAVAILABLE if the server is still starting. */
 bool doctor_resolves_domain(const struct doctor *d, const char *address, struct err *cause);
+/* Calls doctor_query, and returns true if the response says that an access list excludes this host (EDE 18). */
+bool doctor_is_prohibited(const struct doctor *d, struct dns_query q);
 /* Summarizes the RCODE and EDE of a negative response, such as "REFUSED, EDE 20" or "2 registered, 0 served". */
 void doctor_reason(struct dns_response *r, char out[DOCTOR_NAME_MAX]);
 /* Queries version.bind on port 53 of `address`. Yields a string such as "unbound 1.17.1", or "" if unavailable. */

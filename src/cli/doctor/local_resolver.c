@@ -14,25 +14,15 @@
 #define RESOLVER_ROUTES ROLLCALL_CONFIG_DIR "/resolver/routes"
 #define REMEDY_INDENT   "  "
 
-/* `enable` omits a domain that the servers refuse to forward for this host. */
-static bool is_refused(const struct doctor *d, const char *domain)
-{
-    struct dns_response r;
-    if (doctor_query(d, (struct dns_query){.name = domain, .type = DNS_SOA}, &r, NULL) != 0)
-        return false;
-    bool is_refusal = r.ede == EDE_PROHIBITED;
-    dns_response_fini(&r);
-    return is_refusal;
-}
-
-/* Compares the domains in these rows of INFO with the text of RESOLVER_ROUTES. */
+/* Compares the domains in these rows of INFO with the text of RESOLVER_ROUTES. `enable` omits a domain that the
+ * servers refuse to forward for this host. */
 static void check_routes(struct doctor *d, const char *routes, const char *rows)
 {
     char domain[DOCTOR_NAME_MAX], line[DOCTOR_NAME_MAX + sizeof("\ndomain \n")];
     for (unsigned i = 0; server_info_row(buf_cstr(&d->info), rows, i, domain, sizeof(domain)); i++) {
         snprintf(line, sizeof(line), "\ndomain %s\n", domain);
         bool has_route = strcasestr(routes, line) != NULL;
-        bool needs_route = !is_refused(d, domain);
+        bool needs_route = !doctor_is_prohibited(d, (struct dns_query){.name = domain, .type = DNS_SOA});
         if (has_route == needs_route)
             continue;
         buf_puts(&d->advice, "Run `sudo rollcall resolver enable` again.\n");

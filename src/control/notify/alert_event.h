@@ -94,6 +94,12 @@ static inline const char *alert_event_host(const struct alert_event *event)
 {
     return event->service == NULL ? ascii_after_prefix(event->subject, CONDITION_HOST) : NULL;
 }
+
+static inline bool alert_event_is_silent_host(const struct alert_event *event)
+{
+    return event->kind == ALERT_DEGRADED && alert_event_host(event) != NULL;
+}
+
 /* Raises or resolves the alert of a host. Call it for each one of registry_report_hosts. */
 void alert_tracker_judge_host(struct alert_tracker *tracker, const char *address, uint64_t wall_us);
 

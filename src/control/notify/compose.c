@@ -82,7 +82,7 @@ static uint32_t count_services(struct alert *const *alerts, size_t n_alerts)
 static void count_event(struct notify_message *m, const struct alert_event *event)
 {
     m->n_by_kind[event->kind]++;
-    if (event->kind == ALERT_DEGRADED && alert_event_host(event) != NULL)
+    if (alert_event_is_silent_host(event))
         m->n_silent_hosts++;
     m->id = MAX(m->id, event->number);
     m->severity = MAX(m->severity, event->severity);

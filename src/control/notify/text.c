@@ -42,17 +42,12 @@ static const struct phrase {
 };
 #define N_PHRASES ARRAY_LEN(phrases)
 
-static bool is_silent_host(const struct alert_event *event)
-{
-    return event->kind == ALERT_DEGRADED && alert_event_host(event) != NULL;
-}
-
 static const struct phrase *phrase_of(const struct alert_event *event)
 {
     static const struct phrase too_few = {ALERT_SHORTAGE, "too low", "shortages", "is too low"};
     static const struct phrase gone = {ALERT_REMOVED, "removed", "removed", "is gone, and no longer monitored"};
     static const struct phrase silent = {ALERT_DEGRADED, "silent", "hosts silent", "is silent"};
-    if (is_silent_host(event))
+    if (alert_event_is_silent_host(event))
         return &silent;
     if (event->kind == ALERT_REMOVED && event->service == NULL)
         return &gone;
@@ -122,7 +117,7 @@ static const struct alert_event *first_of(const struct notify_message *m, enum a
 {
     const struct alert_event *first = NULL;
     for (size_t i = 0; i < m->n_events; i++) {
-        if (counts_hosts(m) && is_silent_host(&m->events[i]))
+        if (counts_hosts(m) && alert_event_is_silent_host(&m->events[i]))
             continue;
         if (m->events[i].kind == kind && (first == NULL || m->events[i].severity > first->severity))
             first = &m->events[i];

@@ -115,7 +115,8 @@ static const struct override *find_departed_drain(const struct registry *r, cons
     uint64_t cursor = 0;
     for (const struct setting_entry *e; (e = setting_entry_next(&r->settings, &cursor)) != NULL;) {
         const struct override *o = &e->value.override;
-        if (e->kind != SETTING_OVERRIDE || e->n_writes > 0 || o->machine == 0 || strcmp(o->token, token) != 0)
+        bool is_self_drain = e->kind == SETTING_OVERRIDE && e->n_writes == 0 && o->machine != 0;
+        if (!is_self_drain || strcmp(o->token, token) != 0)
             continue;
         const char *at = strrchr(o->host, '@');
         if (at != NULL && registry_host(r, at + 1) == NULL)
