@@ -20,11 +20,6 @@ static struct keepalive *keepalive_of(struct lease_client *c)
     return CONTAINER_OF(c, struct keepalive, client);
 }
 
-static bool was_registered(const struct keepalive *k)
-{
-    return k->lease.id[0] != '\0';
-}
-
 /* Sets the text that `systemctl status` shows. The unit stays active while the instance is not registered, so this is
  * where an operator sees the difference. */
 static void set_unit_status(const char *state, const char *detail)
@@ -37,13 +32,16 @@ static void set_unit_status(const char *state, const char *detail)
 
 /* ── callbacks ── */
 
-static int update_address(struct lease_client *c, bool is_renewal, struct err *e)
+static int prepare(struct lease_client *c, bool is_renewal, struct err *e)
 {
     struct keepalive *k = keepalive_of(c);
+    bool is_stopping = k->lease.goal > LEASE_SERVED;
+    if (k->registration->is_unready && !is_stopping)
+        k->lease.goal = client_may_use(&c->client, FEATURE_UNREADY) ? LEASE_SERVED : LEASE_KEPT;
     if (k->own_address == NULL || k->lease.goal != LEASE_SERVED)
         return 0;
     const struct own_address before = *k->own_address;
-    int rc = own_address_update(k->own_address, &c->client, was_registered(k), e);
+    int rc = own_address_update(k->own_address, &c->client, k->was_registered, e);
     k->lease.has_new_spec |= strcmp(before.text, k->own_address->text) != 0;
     return rc;
 }
@@ -56,21 +54,26 @@ static void encode_register(struct lease_client *c, struct lease *l, struct buf 
 
 static void on_registered(struct keepalive *k, const struct reply *reply)
 {
-    struct buf out = {0};
-    bool is_first = k->id[0] == '\0';
-    registration_describe(k->registration, reply, k->cli->is_json, is_first ? REGISTERED_FIRST : REGISTERED_AGAIN,
-                          &out);
-    screen_print_to(k->messages, &out);
-    buf_fini(&out);
-    set_unit_status("Registered as", k->lease.id);
-    if (is_first) {
-        registration_comment_on_name(k->registration, k->cli->is_json);
-    } else if (strcmp(k->id, k->lease.id) != 0) { /* The ID is derived from a new address. */
+    if (k->id[0] != '\0' && strcmp(k->id, k->lease.id) != 0) { /* The ID is derived from a new address. */
         strcpy(k->replaced.id, k->id);
         k->replaced.may_be_on_server = true;
     }
     strcpy(k->id, k->lease.id);
     k->reason[0] = '\0';
+    if (k->registration->is_unready) {
+        set_unit_status("Starting as", k->id);
+        return;
+    }
+    struct buf out = {0};
+    bool is_first = !k->was_registered;
+    registration_describe(k->registration, reply, k->cli->is_json, is_first ? REGISTERED_FIRST : REGISTERED_AGAIN,
+                          &out);
+    screen_print_to(k->messages, &out);
+    buf_fini(&out);
+    set_unit_status("Registered as", k->lease.id);
+    if (is_first)
+        registration_comment_on_name(k->registration, k->cli->is_json);
+    k->was_registered = true;
     k->retries_all_errors = true;
 }
 
@@ -90,7 +93,7 @@ static void on_outcome(struct lease_client *c, struct lease *l, enum lease_outco
 void keepalive_init(struct keepalive *k, struct cli *cli, const struct registration *r, FILE *messages)
 {
     static const struct lease_callbacks callbacks = {
-        .prepare = update_address, .encode_register = encode_register, .on_outcome = on_outcome};
+        .prepare = prepare, .encode_register = encode_register, .on_outcome = on_outcome};
     *k = (struct keepalive){
         .cli = cli,
         .registration = r,
@@ -113,7 +116,7 @@ static int retry_later(struct keepalive *k, const char *reason)
 {
     if (strcmp(k->reason, reason) != 0) {
         cli_fail(CLI_UNREACHABLE, "%s; retrying", reason);
-        set_unit_status(was_registered(k) ? "NOT RENEWED:" : "NOT REGISTERED:", reason);
+        set_unit_status(k->was_registered ? "NOT RENEWED:" : "NOT REGISTERED:", reason);
     }
     CSTR_COPY(k->reason, reason);
     lease_client_back_off(&k->client);
@@ -129,7 +132,7 @@ static int handle_refusal(struct keepalive *k)
     bool is_limited = ascii_has_prefix(reply, "LIMIT") || ascii_has_prefix(reply, "QUOTA");
     if (is_limited || ascii_has_prefix(reply, "BLOCKED"))
         return retry_later(k, reply);
-    bool is_invalid = !was_registered(k) && ascii_has_prefix(reply, "BADARG");
+    bool is_invalid = !k->was_registered && !k->registration->is_unready && ascii_has_prefix(reply, "BADARG");
     if (is_invalid || !k->retries_all_errors)
         return cli_fail(CLI_REFUSED, "%s", reply);
     client_failover(&k->client.client);
@@ -164,6 +167,16 @@ int keepalive_step(struct keepalive *k)
     if (is_transient || k->retries_all_errors)
         return retry_later(k, e.text);
     return cli_fail_err(&e);
+}
+
+void keepalive_restart(struct keepalive *k)
+{
+    if (!k->lease.is_registered) /* The connection may have been idle for long. */
+        client_close(&k->client.client);
+    k->lease.goal = LEASE_SERVED;
+    k->lease.has_new_spec = true;
+    k->lease.is_superseded = false;
+    k->client.due_ms = 0;
 }
 
 /* ── stopping ── */

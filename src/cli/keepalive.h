@@ -22,7 +22,8 @@ struct keepalive {
     struct lease_client client;
     struct lease lease;
     struct lease replaced;          /* the instance's previous ID, until that is deregistered */
-    char id[INSTANCE_ID_MAX + 1];   /* the one that was last printed, or "" */
+    char id[INSTANCE_ID_MAX + 1];   /* the one that was last registered, or "" */
+    bool was_registered;            /* An unready registration does not count. */
     uint64_t safe_ms;               /* clock_mono_ms at which cached DNS responses have expired after a drain, or 0 */
     char error_reply[ERR_TEXT_MAX]; /* of the latest attempt, or "" */
     char reason[ERR_TEXT_MAX];      /* the failure that was last printed, or "" after a registration */
@@ -36,6 +37,8 @@ void keepalive_init(struct keepalive *k, struct cli *cli, const struct registrat
 /* Registers, renews or sends a heartbeat if that is due, and sets the next such time. Returns CLI_OK, also after a
  * failure that will be retried. Prints a permanent error and returns its exit status. */
 int keepalive_step(struct keepalive *k);
+/* Makes the next step register the instance, whoever has its ID. Call it when the registration has become ready. */
+void keepalive_restart(struct keepalive *k);
 /* Drains the instance, sets k->safe_ms, and ends the renewals. Errors are printed and otherwise ignored. */
 void keepalive_drain(struct keepalive *k);
 /* Deregisters and disconnects. A crash raises an alert. Prints any error and returns the exit status. */

@@ -1,6 +1,7 @@
 /* Converts command line options to REGISTER arguments. The server validates their values. */
 #include "cli/registration.h"
 
+#include <stdio.h>
 #include <string.h>
 
 #include "base/text/ascii.h"
@@ -16,8 +17,8 @@ const char *registration_ttl(const char *text)
 
 int registration_option(const struct cli *cli, struct registration *r, const struct arg_row *row, char *value)
 {
-    /* This option takes up to 3 arguments, and registration_add_renew_timeout may add 2. */
-    if (r->n_options + 3 + 2 > CLIENT_ARGS_MAX)
+    /* This option takes up to 3 arguments, a UDP port may add 3, and registration_add_renew_timeout 2. */
+    if (r->n_options + 3 + 3 + 2 > CLIENT_ARGS_MAX)
         return cli_usage(cli, "too many options");
     if (row->key == REGISTRATION_KEY_SESSION) {
         cli_fail(CLI_OK, "warning: --session no longer ends the instance with its connection; "
@@ -61,9 +62,33 @@ void registration_set_service(struct registration *r, char *name)
     r->service = name;
 }
 
+/* Compares pointers, because a value can have the text of a keyword. */
+static bool is_keyword_at(const struct registration *r, size_t i, enum attribute_id id)
+{
+    return r->options[i] == attribute_table[id].keyword;
+}
+
+/* Sets r->is_udp, and turns the protocol of the port into a named port, which a server of 1.2 accepts too. */
+static void split_protocol(struct registration *r)
+{
+    const char *given = r->port;
+    char as_udp[PORT_TEXT_SIZE];
+    r->port = port_without_protocol(given, r->port_number);
+    snprintf(as_udp, sizeof(as_udp), "%.5s/udp", r->port);
+    for (size_t i = 0; i < r->n_options; i++)
+        if (is_keyword_at(r, i, ATTRIBUTE_PORT) && strcmp(r->options[i + 2], as_udp) == 0)
+            r->is_udp = true;
+    if (r->is_udp || !port_is_udp(given))
+        return;
+    r->is_udp = true;
+    r->options[r->n_options++] = attribute_table[ATTRIBUTE_PORT].keyword;
+    r->options[r->n_options++] = MAIN_UDP_PORT;
+    r->options[r->n_options++] = given;
+}
+
 int registration_set_endpoint(const struct cli *cli, struct registration *r, const char *address, const char *port)
 {
-    if (address == NULL && port != NULL && !number_is_digits(port)) {
+    if (address == NULL && port != NULL && !number_is_digits(port_without_protocol(port, r->port_number))) {
         address = port;
         port = NULL;
     }
@@ -78,10 +103,13 @@ int registration_set_endpoint(const struct cli *cli, struct registration *r, con
         bool is_only_port = has_port && r->endpoint.address[0] == '\0';
         r->address = is_only_port ? NULL : r->endpoint.address;
     }
-    if (r->port != NULL)
+    if (r->port != NULL) {
+        split_protocol(r);
         return CLI_OK;
+    }
     if (address != NULL && strchr(address, '/') != NULL)
-        return cli_usage(cli, "invalid address \"%s\": expected ADDRESS:PORT, such as 10.0.0.5:8080", address);
+        return cli_usage(cli, "invalid address \"%s\": expected ADDRESS:PORT, such as 10.0.0.5:8080 or :53/udp",
+                         address);
     return cli_usage(cli, "missing port: expected a number, as in 10.0.0.5:8080 or [2001:db8::5]:8080");
 }
 
@@ -150,8 +178,16 @@ size_t registration_argv(const struct registration *r, const char *holder, const
 {
     const char *const head[] = {"REGISTER", r->service, r->address, r->port};
     memcpy(argv, head, sizeof(head));
-    memcpy(argv + 4, r->options, r->n_options * sizeof(*argv));
-    size_t argc = 4 + r->n_options;
+    size_t argc = 4;
+    for (size_t i = 0; i < r->n_options; i++)
+        if (r->is_unready && is_keyword_at(r, i, ATTRIBUTE_CHECK))
+            i++; /* Skips its value too. */
+        else
+            argv[argc++] = r->options[i];
+    if (r->is_unready) {
+        argv[argc++] = attribute_table[ATTRIBUTE_CHECK].keyword;
+        argv[argc++] = CHECK_UNREADY;
+    }
     if (holder != NULL) {
         argv[argc++] = attribute_table[ATTRIBUTE_HOLDER].keyword;
         argv[argc++] = holder;

@@ -13,7 +13,7 @@
 #define REGISTRATION_KEY_SESSION REGISTRATION_KEY(N_REGISTER_OPTIONS)
 #define REGISTRATION_KEYS        (REGISTRATION_KEY_SESSION + 1) /* the first key for a command's own options */
 
-#define REGISTRATION_ARGC_MAX (4 + CLIENT_ARGS_MAX + 2)
+#define REGISTRATION_ARGC_MAX (4 + CLIENT_ARGS_MAX + 4)
 
 #define REGISTRATION_ROW(keyword, name, usage, option, placeholder, help, ...)                                         \
     {REGISTRATION_KEY(ATTRIBUTE_##keyword), 0, option, placeholder, help},
@@ -30,6 +30,9 @@
 struct registration {
     const char *service, *address, *port;
     struct endpoint_operand endpoint; /* storage for registration_set_endpoint */
+    char port_number[PORT_TEXT_SIZE]; /* likewise */
+    bool is_udp;                      /* The port takes UDP. */
+    bool is_unready;                  /* CHECK_UNREADY replaces the checks. */
     const char *renew_timeout;        /* the value of --renew-timeout, or NULL */
     const char *holder;               /* the value of --holder, which is not in `options`, or NULL */
     size_t n_options;
@@ -45,7 +48,7 @@ int registration_option(const struct cli *cli, struct registration *r, const str
 void registration_set_service(struct registration *r, char *name);
 /* Sets the address, which stays NULL for this host's own, and the port. `address` may include the port, and `port` the
  * address; either may be NULL. Both may then point into `r`. Prints an error and returns CLI_USAGE if the port is
- * missing or a part is given twice. */
+ * missing or a part is given twice. Call it after all options. */
 int registration_set_endpoint(const struct cli *cli, struct registration *r, const char *address, const char *port);
 enum registered_as { REGISTERED_ONCE, REGISTERED_FIRST, REGISTERED_AGAIN }; /* The last two are events of --keep. */
 /* Appends a line about the reply to REGISTER, which must be a list of at least three items. */

@@ -91,8 +91,8 @@ static int build_spec(const json_t *container, const struct labels *l, const str
     /* Unlike the name, the ID survives a rename, and differs from that of the container which this one replaces. */
     char id[SHORT_ID_LEN + 1];
     CSTR_COPY(id, object_text(container, "Id"));
-    char port[sizeof("65535")];
-    snprintf(port, sizeof(port), "%u", ep->port);
+    char port[sizeof("65535/udp")];
+    snprintf(port, sizeof(port), "%u%s", ep->port, ep->inner.is_udp && ep->port != 0 ? "/udp" : "");
 
     struct port_input ports[LABELS_LIST_MAX];
     char numbers[LABELS_LIST_MAX][sizeof("65535/udp")];

@@ -16,4 +16,9 @@ struct host_port {
  * validates both parts, which may be empty. */
 bool host_port_split(const char *text, const char *default_port, struct host_port *out);
 
+#define PORT_TEXT_SIZE sizeof("65535/udp")
+/* Returns a port such as "53/udp" or "80/tcp" without its protocol, in `buffer`. Returns any other text unchanged. */
+const char *port_without_protocol(const char *text, char buffer[PORT_TEXT_SIZE]);
+bool port_is_udp(const char *text);
+
 #endif

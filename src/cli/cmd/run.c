@@ -1,12 +1,12 @@
 /* rollcall run: runs an unmodified program and keeps it registered.
  *
- *     start ──► wait for the port ──► register, renew ──► child exits ──► deregister, return its exit status
- *                                          │ SIGTERM, SIGINT
- *                                          ▼
- *                                        drain ──► wait for DNS caches ──► forward the signal ──► child exits
+ *     register as unready ──► start ──► wait for the port ──► register, renew ──► child exits ──► deregister
+ *                                                              │ SIGTERM, SIGINT
+ *                                                              ▼
+ *                                                            drain ──► wait for DNS caches ──► forward the signal
  *
  * The child may exit at any time, even before its port opens. If the server is unreachable or rejects the
- * registration, the child keeps running and the registration is retried (cli/keepalive.c). If the port never opens or
+ * registration, the child keeps running and the registration is retried (cli/keepalive.c). If --wait-port ends or
  * the first registration is invalid, the child is terminated and the command fails. */
 #include <stdio.h>
 #include <unistd.h>
@@ -23,10 +23,10 @@
 #include "cli/keepalive.h"
 #include "cli/signals.h"
 
-#define WAIT_PORT_DEFAULT_MS  30000
 #define DRAIN_WAIT_DEFAULT_MS 30000
 #define WAIT_MAX_MS           (24 * 3600 * 1000)
 #define PORT_HINT_MS          2000 /* print a progress message after this time, to reveal a mistyped port early */
+#define PORT_WARNING_MS       30000
 #define PROBE_INTERVAL_MS     50
 #define PROBE_TIMEOUT_MS      500
 #define KILL_AFTER_MS         10000 /* delay between SIGTERM and SIGKILL when terminating the child */
@@ -37,11 +37,11 @@ enum { KEY_SERVICE = REGISTRATION_KEYS, KEY_ADDRESS, KEY_PORT, KEY_WAIT_PORT, KE
 
 const struct arg_row run_options[] = {
     {KEY_SERVICE, 0, "service", "SERVICE", "service name to register the program under"},
-    {KEY_PORT, 'p', "port", "PORT", "port that the program listens on"},
+    {KEY_PORT, 'p', "port", "PORT", "port that the program listens on, such as 8080 or 8125/udp"},
     {KEY_ADDRESS, 'a', "address", "ADDRESS",
      "address to register (default: the one that reaches a remote server, or this host's default address)"},
     {KEY_WAIT_PORT, 0, "wait-port", "DURATION",
-     "timeout for the port to accept connections; 0 registers immediately (default: 30s)"},
+     "stop the program unless its port opens in this time; 0 does not wait (default: no limit)"},
     {KEY_DRAIN_WAIT, 0, "drain-wait", "DURATION",
      "maximum time between draining the instance and stopping the program (default: 30s)"},
     REGISTRATION_ROWS,
@@ -51,6 +51,8 @@ struct run {
     struct cli *cli;
     struct registration registration;
     struct own_address own_address;
+    char local_address[ADDRESS_TEXT_MAX]; /* see find_local_address, or "" */
+    const char *program;
     uint64_t wait_port_ms, drain_wait_ms;
     struct child child;
     struct keepalive keepalive;
@@ -108,6 +110,8 @@ static int read_options(struct run *r, struct args *a)
         return cli_usage(r->cli, "--service and --port are required");
     if (registration_set_endpoint(r->cli, registration, registration->address, registration->port) != CLI_OK)
         return CLI_USAGE;
+    if (registration->is_udp)
+        r->wait_port_ms = 0;
     if (a->dashes < 0 && a->at < a->argc)
         return cli_usage(r->cli, "missing -- before the command \"%s\"", a->argv[a->at]);
     if (a->n_operands == 0)
@@ -117,15 +121,23 @@ static int read_options(struct run *r, struct args *a)
 
 /* ── probing the child's port ── */
 
-/* Probes the port at the address to be registered. For a "v4,v6" pair, uses the first address. */
-static bool is_port_open(const struct run *r)
+/* For a "v4,v6" pair, uses the first address. */
+static bool is_port_open_at(const struct run *r, const char *address)
 {
     char host[HOST_NAME_LEN_MAX + 1];
-    CSTR_COPY_UNTIL(host, r->registration.address, ",");
+    CSTR_COPY_UNTIL(host, address, ",");
     int fd = client_connect(host, r->registration.port, PROBE_TIMEOUT_MS, NULL);
     if (fd >= 0)
         close(fd);
     return fd >= 0;
+}
+
+/* With a local server, the program may listen only on loopback, or only on the address of its own name. */
+static bool is_port_open(const struct run *r)
+{
+    if (r->local_address[0] != '\0' && is_port_open_at(r, r->local_address))
+        return true;
+    return is_port_open_at(r, r->registration.address);
 }
 
 /* ── signals ── */
@@ -139,7 +151,8 @@ static void begin_stop(struct run *r, int signo)
     r->stop_requested_ms = now_ms;
     keepalive_drain(&r->keepalive);
     r->stop_at_ms = MIN(r->keepalive.safe_ms, now_ms + r->drain_wait_ms);
-    r->stop_at_ms = MAX(r->stop_at_ms, now_ms);
+    if (r->stop_at_ms < now_ms || r->registration.is_unready)
+        r->stop_at_ms = now_ms;
 }
 
 /* Handles SIGTERM or SIGINT. The first one starts the drain. Another one during the drain ends it early, and one after
@@ -191,27 +204,75 @@ static int terminate_child(struct run *r, int status)
     return status;
 }
 
-/* Waits until the port opens, the child exits or a stop signal arrives, and returns CLI_OK in all three cases. Handles
- * signals meanwhile. Prints an error and returns CLI_REFUSED after --wait-port; a value of 0 skips the wait. */
+/* Raises the alert `crashed` for a program that has never been ready, through its unready instance. Without one, it
+ * uses an ID of its own, because a running predecessor may have the program's. `status` is 0 if its port did not open.
+ * Errors are ignored. */
+static void report_failed_start(const struct run *r, int status)
+{
+    const struct registration *g = &r->registration;
+    const struct lease *lease = &r->keepalive.lease;
+    char id[INSTANCE_ID_MAX + 1], source[SOURCE_MAX + 1];
+    if (lease->is_registered)
+        strcpy(id, lease->id);
+    else
+        snprintf(id, sizeof(id), "failed-start-%08x", (unsigned)hash_text(g->port, hash_text(g->address, 0)));
+    if (status == 0)
+        snprintf(source, sizeof(source), "%.100s (its port did not open)", r->program);
+    else
+        snprintf(source, sizeof(source), "%.100s (exit status %d)", r->program, status);
+    const char *const registration[] = {"REGISTER", g->service, g->address,    g->port, "ID", id,       "SOURCE",
+                                        source,     "CHECK",    CHECK_UNREADY, "TTL",   "1m", "HOLDER", lease->holder};
+    const char *const crash[] = {"DEREGISTER", g->service, id, "CRASHED", "HOLDER", lease->holder};
+    struct client_options options = r->cli->client;
+    options.timeout_ms = MIN(options.timeout_ms, LEASE_EXIT_TIMEOUT_MS);
+    struct client c;
+    struct reply reply;
+    struct err e;
+    client_init(&c, &options);
+    if (client_open(&c, &e) == 0 && client_call(&c, registration, ARRAY_LEN(registration), &reply, &e) == 0) {
+        reply_fini(&reply);
+        if (client_call(&c, crash, ARRAY_LEN(crash), &reply, &e) == 0)
+            reply_fini(&reply);
+    }
+    client_close(&c);
+}
+
+/* Reports what has become due between two durations of the wait for the port. */
+static void report_wait(const struct run *r, uint64_t from_ms, uint64_t to_ms)
+{
+    const struct registration *g = &r->registration;
+    if (from_ms < PORT_HINT_MS && to_ms >= PORT_HINT_MS)
+        cli_fail(CLI_OK, "waiting for %s port %s to open", g->address, g->port);
+    if (from_ms < PORT_WARNING_MS && to_ms >= PORT_WARNING_MS)
+        cli_fail(CLI_OK, "warning: the program is not served until its TCP port opens; for UDP, use --port %s/udp",
+                 g->port);
+    bool server_raises_alert = r->keepalive.lease.is_registered;
+    if (from_ms < START_ALLOWANCE_MS && to_ms >= START_ALLOWANCE_MS && !server_raises_alert)
+        report_failed_start(r, 0);
+}
+
+/* Keeps the instance registered as unready until the port opens, the child exits or a stop signal arrives, and returns
+ * CLI_OK in all three cases. Prints an error and returns CLI_REFUSED after --wait-port; a value of 0 skips the wait. */
 static int wait_for_port(struct run *r)
 {
-    uint64_t deadline_ms = clock_mono_ms() + r->wait_port_ms;
-    uint64_t hint_ms = clock_mono_ms() + PORT_HINT_MS;
-    if (r->wait_port_ms == 0)
-        return CLI_OK;
-    while (!r->child.has_exited && r->stop_signal == 0) {
-        if (is_port_open(r))
-            break;
-        if (clock_mono_ms() >= deadline_ms)
+    uint64_t began_ms = clock_mono_ms();
+    uint64_t reported_ms = 0;
+    while (r->wait_port_ms > 0 && !is_port_open(r)) {
+        uint64_t waited_ms = clock_mono_ms() - began_ms;
+        if (waited_ms >= r->wait_port_ms)
             return cli_fail(CLI_REFUSED, "timed out waiting for %s port %s to accept connections; stopping the program",
                             r->registration.address, r->registration.port);
-        if (clock_mono_ms() >= hint_ms) {
-            fprintf(stderr, "rollcall: waiting for %s port %s to open\n", r->registration.address,
-                    r->registration.port);
-            hint_ms = UINT64_MAX;
-        }
+        report_wait(r, reported_ms, waited_ms);
+        reported_ms = waited_ms;
+        (void)keepalive_step(&r->keepalive); /* No error is permanent yet. */
         handle_signal(r, signals_wait(clock_mono_ms() + PROBE_INTERVAL_MS));
+        if (r->child.has_exited || r->stop_signal != 0)
+            return CLI_OK;
     }
+    if (r->wait_port_ms > 0)
+        r->own_address.port = r->registration.port;
+    r->registration.is_unready = false;
+    keepalive_restart(&r->keepalive);
     return CLI_OK;
 }
 
@@ -232,26 +293,24 @@ static int supervise(struct run *r)
     return CLI_OK;
 }
 
-/* Without --address, sets the address at which the port is awaited to the local address of a connection to the server,
- * which needs no credentials. The keepalive then finds the address to register. */
-static void find_local_address(struct run *r)
+/* Sets the address at which the port is awaited to the local address of a connection to the server, which needs no
+ * credentials. The keepalive then finds the address to register. Returns false if no server is reachable. */
+static bool find_local_address(struct run *r)
 {
     struct client c;
     struct err e;
-    if (r->registration.address != NULL)
-        return;
     const struct client_options *o = &r->cli->client;
     const struct client_options bare = {
         .server = o->server, .timeout_ms = o->timeout_ms, .interrupt_fd = o->interrupt_fd};
     client_init(&c, &bare);
-    if (client_open_transport(&c, &e) != 0)
+    bool is_reachable = client_open_transport(&c, &e) == 0;
+    if (!is_reachable)
         client_close(&c); /* fall back to the loopback address until the server is reachable */
-    client_local_address(&c, r->own_address.text);
+    client_local_address(&c, r->local_address);
     client_close(&c);
-    r->registration.address = r->own_address.text;
-    if (r->wait_port_ms > 0)
-        r->own_address.port = r->registration.port;
+    r->registration.address = strcpy(r->own_address.text, r->local_address);
     r->keepalive.own_address = &r->own_address;
+    return is_reachable;
 }
 
 /* Returns true if the child has failed, and nobody has asked it or this process to stop. */
@@ -261,40 +320,11 @@ static bool has_crashed(const struct run *r)
     return r->child.has_exited && r->child.status != 0 && !was_asked_to_stop;
 }
 
-/* Raises the alert `crashed` for a program that has never been registered, through an instance that is never served.
- * It has an ID of its own, because a running predecessor may have the program's. `status` is 0 if its port
- * did not open. Errors are ignored. */
-static void report_failed_start(const struct run *r, const char *program, int status)
-{
-    const struct registration *g = &r->registration;
-    char id[INSTANCE_ID_MAX + 1], source[SOURCE_MAX + 1];
-    snprintf(id, sizeof(id), "failed-start-%08x", (unsigned)hash_text(g->port, hash_text(g->address, 0)));
-    if (status == 0)
-        snprintf(source, sizeof(source), "%.100s (its port did not open)", program);
-    else
-        snprintf(source, sizeof(source), "%.100s (exit status %d)", program, status);
-    const char *const registration[] = {"REGISTER", g->service, g->address, g->port,  "ID",  id,
-                                        "SOURCE",   source,     "CHECK",    "ttl 1h", "TTL", "1m"};
-    const char *const crash[] = {"DEREGISTER", g->service, id, "CRASHED"};
-    struct client_options options = r->cli->client;
-    options.timeout_ms = MIN(options.timeout_ms, LEASE_EXIT_TIMEOUT_MS);
-    struct client c;
-    struct reply reply;
-    struct err e;
-    client_init(&c, &options);
-    if (client_open(&c, &e) == 0 && client_call(&c, registration, ARRAY_LEN(registration), &reply, &e) == 0) {
-        reply_fini(&reply);
-        if (client_call(&c, crash, ARRAY_LEN(crash), &reply, &e) == 0)
-            reply_fini(&reply);
-    }
-    client_close(&c);
-}
-
 int cli_cmd_run(struct cli *cli, struct args *a)
 {
     struct run r = {
         .cli = cli,
-        .wait_port_ms = WAIT_PORT_DEFAULT_MS,
+        .wait_port_ms = UINT64_MAX,
         .drain_wait_ms = DRAIN_WAIT_DEFAULT_MS,
         .stop_at_ms = UINT64_MAX,
     };
@@ -305,29 +335,27 @@ int cli_cmd_run(struct cli *cli, struct args *a)
         return status;
     a->operands[a->n_operands] = NULL; /* argv has room, because the operands overwrote the options */
     cli->client.interrupt_fd = signals_block();
-    status = child_start(&r.child, a->operands);
-    if (status != CLI_OK) {
-        find_local_address(&r);
-        report_failed_start(&r, a->operands[0], status);
-        return status;
-    }
+    r.program = a->operands[0];
+    r.registration.is_unready = true;
     registration_add_renew_timeout(&r.registration);
     keepalive_init(&r.keepalive, cli, &r.registration, stderr); /* stdout belongs to the child */
     r.keepalive.retries_all_errors = true;
-    find_local_address(&r);
-    status = wait_for_port(&r);
-    bool has_timed_out = status != CLI_OK;
+    if (r.registration.address != NULL || find_local_address(&r))
+        (void)keepalive_step(&r.keepalive); /* The program may resolve its own name first. */
+    status = child_start(&r.child, a->operands);
+    if (status != CLI_OK)
+        r.child = (struct child){.has_exited = true, .status = status};
+    else
+        status = wait_for_port(&r);
+    bool has_failed_to_start = status != CLI_OK;
     if (status == CLI_OK)
         status = supervise(&r);
     bool is_crash = has_crashed(&r);
+    if (has_failed_to_start || (is_crash && !r.keepalive.was_registered))
+        report_failed_start(&r, r.child.status);
     if (status != CLI_OK)
         status = terminate_child(&r, status);
     (void)keepalive_end(&r.keepalive, is_crash);
-    bool was_registered = r.keepalive.id[0] != '\0';
-    if (has_timed_out)
-        report_failed_start(&r, a->operands[0], 0);
-    else if (is_crash && !was_registered)
-        report_failed_start(&r, a->operands[0], r.child.status);
     /* A requested stop is a success. Supervisors would report the status 128 + SIGTERM as a failure. */
     bool is_stopped = r.stop_signal == SIGTERM && r.child.status == 128 + SIGTERM;
     if (status != CLI_OK || is_stopped)

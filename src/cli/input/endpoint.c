@@ -3,8 +3,14 @@
 
 #include <string.h>
 
-#include "base/text/host_port.h"
 #include "base/text/number.h"
+
+bool endpoint_is_port(const char *text)
+{
+    char buffer[PORT_TEXT_SIZE];
+    const char *number = port_without_protocol(text, buffer);
+    return number_is_digits(number) && strlen(number) < sizeof("65535");
+}
 
 /* Appends the address in `part`, which has no comma, to out->address, and stores its port. */
 static bool parse_part(const char *part, struct endpoint_operand *out)
@@ -14,7 +20,7 @@ static bool parse_part(const char *part, struct endpoint_operand *out)
         return false;
     if (parts.port != NULL) {
         bool differs = out->port[0] != '\0' && strcmp(out->port, parts.port) != 0;
-        if (!number_is_digits(parts.port) || strlen(parts.port) >= sizeof(out->port) || differs)
+        if (!endpoint_is_port(parts.port) || differs)
             return false;
         strcpy(out->port, parts.port);
     }

@@ -4,13 +4,15 @@
 
 #include <stdbool.h>
 
+#include "base/text/host_port.h"
 #include "model/spec/address.h"
 
 struct endpoint_operand {
     char address[HOST_NAME_LEN_MAX + 2]; /* as REGISTER takes it; "" for ":PORT" */
-    char port[sizeof("65535")];          /* digits, or "" */
+    char port[PORT_TEXT_SIZE];           /* see endpoint_is_port, or "" */
 };
 
+bool endpoint_is_port(const char *text); /* Accepts 1 to 5 digits, with an optional "/tcp" or "/udp". */
 /* Parses "HOST", "HOST:PORT", ":PORT", "V6", "[V6]", "[V6]:PORT", or two of them with a comma and the same port. A host
  * name loses its final dot. Returns false for any other form. The address itself is not validated. */
 bool endpoint_parse(const char *text, struct endpoint_operand *out);

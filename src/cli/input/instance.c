@@ -209,7 +209,7 @@ static int search_in_service(struct cli *cli, const char *service, const char *o
     strcpy(out->service, service);
     if (port != NULL) {
         bool lacks_port = is_endpoint && s.endpoint.port[0] == '\0';
-        if (!lacks_port || !number_is_digits(port) || strlen(port) >= sizeof(s.endpoint.port))
+        if (!lacks_port || !endpoint_is_port(port))
             return cli_usage(cli, "unexpected argument \"%s\"", port);
         strcpy(s.endpoint.port, port);
     } else if (!is_endpoint || instance_id_check(operand, NULL) == 0) {

@@ -103,7 +103,9 @@ void judge_instance(struct alert_tracker *tracker, const struct occasion *o, con
             return;
         update.event.kind = alert->newest->event.kind;
     }
-    if (i->state == STATE_STARTING)
+    if (i->state == STATE_STARTING && spec_is_unready(i->spec))
+        update.event.reason = "its port has not opened";
+    else if (i->state == STATE_STARTING)
         update.event.reason = "its checks have no result, although its start allowance is over";
     else if (i->state == STATE_CRITICAL || i->state == STATE_SUPPRESSED)
         update.event.reason = reason;

@@ -113,8 +113,8 @@ static int locate_error(struct service_reader *r, const struct definition *def, 
  * stays the same when that changes, so the instance keeps its drain and its overrides. */
 static const char *id_on_host(const char *host_name, const char *port, char out[INSTANCE_ID_MAX + 1])
 {
-    char text[ADDRESS_TEXT_MAX + sizeof("-65535")];
-    snprintf(text, sizeof(text), "%.*s-%s", ADDRESS_TEXT_MAX, host_name, port);
+    char text[ADDRESS_TEXT_MAX + sizeof("-65535")], number[PORT_TEXT_SIZE];
+    snprintf(text, sizeof(text), "%.*s-%s", ADDRESS_TEXT_MAX, host_name, port_without_protocol(port, number));
     if (instance_id_check(text, NULL) != 0)
         return instance_id_derive(text, out);
     return strcpy(out, text);
@@ -275,7 +275,7 @@ static int take_top_checks(struct service_reader *r, struct definition *def, con
 static int replace_skipped_checks(struct decoder *d, struct definition *def)
 {
     bool has_port = def->port.text != NULL && strcmp(def->port.text, "0") != 0;
-    if (!def->has_skipped_check || def->first[ATTRIBUTE_CHECK] != NULL || !has_port)
+    if (!def->has_skipped_check || def->first[ATTRIBUTE_CHECK] != NULL || !has_port || port_is_udp(def->port.text))
         return 0;
     return definition_add(d, def, ATTRIBUTE_CHECK, NULL, "tcp:// interval=10s mode=consul");
 }

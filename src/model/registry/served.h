@@ -63,7 +63,7 @@ static inline bool instance_is_healthy(const struct instance *i)
 /* Returns whether the instance is out of service whatever its health, so that even on_empty = all omits it. */
 static inline bool instance_is_withdrawn(const struct instance *i)
 {
-    return instance_is_drained(i) || i->state == STATE_LOST;
+    return instance_is_drained(i) || i->state == STATE_LOST || spec_is_unready(i->spec);
 }
 
 /* Returns whether the service's name has chosen the instance. */

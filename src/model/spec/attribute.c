@@ -170,6 +170,11 @@ bool spec_is_from_consul(const struct instance_spec *d)
     return spec_meta(d, META_CONSUL_IMPORT) != NULL;
 }
 
+bool spec_is_unready(const struct instance_spec *d)
+{
+    return d->n_checks == 1 && strcmp(d->more->checks[0].text, CHECK_UNREADY) == 0;
+}
+
 bool spec_is_container(const struct instance_spec *d)
 {
     for (size_t k = 0; k < d->n_checks; k++)
@@ -208,6 +213,9 @@ bool spec_may_accept_tcp(const struct instance_spec *d)
 {
     for (size_t k = 0; k < d->n_checks; k++)
         if (d->more->checks[k].is_delegated_udp)
+            return false;
+    for (size_t k = 0; k < d->n_ports; k++)
+        if (d->more->ports[k].is_udp && d->more->ports[k].number == d->port)
             return false;
     return d->port != 0;
 }

@@ -144,11 +144,18 @@ uint32_t attribute_number(const struct instance_spec *d, enum attribute_id id);
 /* Returns a SOURCE without SOURCE_STOPPING, such as "container web1 on app1". The result points into `source`. */
 const char *attribute_source_origin(const char *source);
 
+/* A main port such as "53/udp" is stored as its number and a UDP port of this name, unless another has that number. */
+#define MAIN_UDP_PORT "main"
+
+/* The only check of an instance whose program has yet to open its port. It never gets a result. */
+#define CHECK_UNREADY "agent:unready"
+bool spec_is_unready(const struct instance_spec *d);
+
 /* See INTERNAL_ATTRIBUTES. */
 bool spec_has_keeper(const struct instance_spec *d);
 bool spec_is_silent(const struct instance_spec *d);
 bool spec_has_port_probe(const struct instance_spec *d);
-/* Returns false if there is no port, or the agent checks the instance by UDP, so that TCP may always be refused. */
+/* Returns false if there is no port, or a named port or an agent's check shows that it may take only UDP. */
 bool spec_may_accept_tcp(const struct instance_spec *d);
 /* Return the parts of a KEEPER that is set. The host belongs to `d`, and the token is `out`. */
 const char *spec_keeper_host(const struct instance_spec *d);

@@ -24,6 +24,8 @@ enum feature {
     FEATURE_EVIDENCE = FEATURE_LEVEL_2_0,
     /* MACHINE in HEARTBEAT and HOST, and in a stored drain. */
     FEATURE_MACHINE = FEATURE_LEVEL_2_0,
+    /* The meaning of CHECK_UNREADY, which 1.2 takes for any other check of an agent. */
+    FEATURE_UNREADY = FEATURE_LEVEL_2_0,
 };
 
 #endif

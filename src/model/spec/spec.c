@@ -11,6 +11,7 @@
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/text/host_port.h"
 #include "base/text/number.h"
 
 /* The mandatory fields of a spec. They are parsed first, because the length of the ID affects the allocation size. */
@@ -49,6 +50,18 @@ static int parse_number(const char *text, const char *what, uint32_t min, uint32
         return err_set(e, ERR_BADARG, "invalid %s \"%.32s\": expected a number from %u to %u", what, text, min, max);
     *out = (uint32_t)n;
     return 0;
+}
+
+static int parse_port_number(const char *text, const char *what, uint32_t min, uint16_t *out, struct err *e)
+{
+    char buffer[PORT_TEXT_SIZE];
+    const char *number = port_without_protocol(text, buffer);
+    if (strchr(number, '/') != NULL)
+        return err_set(e, ERR_BADARG, "invalid %s \"%.32s\": expected a number, number/tcp or number/udp", what, text);
+    uint32_t n = 0;
+    int rc = parse_number(number, what, min, UINT16_MAX, &n, e);
+    *out = (uint16_t)n;
+    return rc;
 }
 
 char *decimal_put(char *out, uint16_t n)
@@ -141,14 +154,12 @@ static bool is_admin_author(enum attribute_id id, const char *text)
  * are set and their size, for fill_extra. */
 static int parse_values(struct spec_head *h, const struct spec_input *in, struct err *e)
 {
-    uint32_t n = 0;
-    int rc = parse_number(in->port, "port", 0, 65535, &n, e);
-    h->fixed.d.port = (uint16_t)n;
+    int rc = parse_port_number(in->port, "port", 0, &h->fixed.d.port, e);
     ATTRIBUTE_FOREACH (id) {
         const struct attribute *a = &attribute_table[id];
         const char *text = attribute_input(in, id);
         if (a->member != 0) { /* the offset of the number in struct instance_spec */
-            n = a->fallback;
+            uint32_t n = a->fallback;
             if (rc == 0 && text != NULL)
                 rc = parse_number(text, a->keyword, a->min, a->max, &n, e);
             *(uint16_t *)(void *)(h->fixed.storage + a->member) = (uint16_t)n;
@@ -305,20 +316,8 @@ static int parse_port(const struct port_input *in, char name[PORT_NAME_MAX + 1],
                        "invalid port name \"%.32s\": expected 1 to %d letters, digits and single inner hyphens, with "
                        "at least one letter",
                        in->name, PORT_NAME_MAX);
-    char number[8];
-    size_t len = strcspn(in->number, "/");
-    const char *protocol = in->number + len;
-    out->is_udp = strcmp(protocol, "/udp") == 0;
-    bool is_tcp = *protocol == '\0' || strcmp(protocol, "/tcp") == 0;
-    if (len >= sizeof(number) || !(is_tcp || out->is_udp))
-        return err_set(e, ERR_BADARG, "invalid port \"%.32s\" of \"%s\": expected a number, number/tcp or number/udp",
-                       in->number, name);
-    memcpy(number, in->number, len);
-    number[len] = '\0';
-    uint32_t n = 0;
-    int rc = parse_number(number, "named port", 1, 65535, &n, e);
-    out->number = (uint16_t)n;
-    return rc;
+    out->is_udp = port_is_udp(in->number);
+    return parse_port_number(in->number, "named port", 1, &out->number, e);
 }
 
 static int fill_ports(struct spec_builder *f, struct err *e)
@@ -567,7 +566,8 @@ static int allocate_block(struct spec_builder *f, const struct spec_head *h, con
     return 0;
 }
 
-int spec_new(const struct spec_input *in, const struct spec_limits *limits, struct instance_spec **out, struct err *e)
+static int build(const struct spec_input *in, const struct spec_limits *limits, struct instance_spec **out,
+                 struct err *e)
 {
     struct spec_head h;
     struct spec_builder f;
@@ -600,6 +600,31 @@ int spec_new(const struct spec_input *in, const struct spec_limits *limits, stru
     }
     *out = f.d;
     return 0;
+}
+
+static bool needs_main_udp_port(const struct spec_input *in)
+{
+    for (size_t i = 0; i < in->n_ports; i++)
+        if (strcmp(in->ports[i].number, in->port) == 0)
+            return false;
+    return port_is_udp(in->port);
+}
+
+int spec_new(const struct spec_input *in, const struct spec_limits *limits, struct instance_spec **out, struct err *e)
+{
+    if (!needs_main_udp_port(in))
+        return build(in, limits, out, e);
+    struct port_input *ports = calloc(in->n_ports + 1, sizeof(*ports));
+    if (ports == NULL)
+        return err_set(e, ERR_NOMEM, "out of memory");
+    for (size_t i = 0; i < in->n_ports; i++)
+        ports[i] = in->ports[i];
+    struct spec_input extended = *in;
+    extended.ports = ports;
+    ports[extended.n_ports++] = (struct port_input){MAIN_UDP_PORT, in->port};
+    int rc = build(&extended, limits, out, e);
+    free(ports);
+    return rc;
 }
 
 struct instance_spec *spec_ref(struct instance_spec *d)

@@ -124,7 +124,7 @@ struct spec_input {
      * address and the port. spec_new ignores `ttl`. */
     ALL_OPTIONS(SPEC_INPUT_MEMBER, ATTRIBUTE_SKIP)
     const char *address; /* "10.0.0.5", "2001:db8::1", both separated by a comma, or a host name. */
-    const char *port;    /* decimal text, 0..65535; 0 means none or unknown */
+    const char *port;    /* decimal text, 0..65535; 0 means none or unknown. See MAIN_UDP_PORT. */
     uint32_t lease_ms;   /* 0 for permanent. The caller has already applied the default and the limits. */
     bool is_from_agent;  /* For publish_spec_new: registered through /v1/agent, so the node is always recorded. */
     const char *const *tags;

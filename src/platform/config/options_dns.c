@@ -173,7 +173,8 @@ static const struct option dns_options[] = {
     {"dns", "on_empty", &option_choice, AT(dns.policy.on_empty), .value = "nodata", .words = on_empty_words,
      .sharing = OPTION_SHARED,
      .help = "Response for a service that serves no instance: nodata (NOERROR without records), nxdomain, or all "
-             "(every instance that is not drained or lost, regardless of its health). "
+             "(every instance that is not drained, lost or waiting for its port under `rollcall run`, "
+             "regardless of its health). "
              "While a service or tag has instances, nxdomain applies only to its SRV aliases and named ports, because "
              "its peers name exists below it. "
              "Clusters listed in the failover option are tried first."},

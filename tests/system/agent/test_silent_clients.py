@@ -87,14 +87,15 @@ def site(server, start_agent, tmp_path):
 def test_a_blocked_port_removes_no_working_instance(site):
     backends = {address: site.listen(address, 80) for address in (A, B, C)}
     site.agent(A, {"name": "web", "port": 80, "checks": ["tcp://", "tcp:// tag=primary"]})
-    site.agent(B, {"name": "web", "port": 80})
+    site.agent(B, {"name": "web", "port": 80}, {"name": "stats", "port": "8125/udp"})
     site.keep(C, "web", C, 80, "--check", "tcp://")
     site.keep(C, "portless", C, 0)
+    site.keep(C, "stats", C, "8125/udp")
     site.listen(C, 81)  # On port 80, it would claim the address of the silent instance of web.
     site.keep(C, "chosen", C, 81, "--ttl", f"{LEASE_S}s")
 
     def is_all_served():
-        return site.serves(web=[A, B, C], portless=[C]) and site.resolves("primary.web") == [A]
+        return site.serves(web=[A, B, C], portless=[C], stats=[B, C]) and site.resolves("primary.web") == [A]
 
     wait_until(lambda: is_all_served() and site.serves(chosen=[C]))
     unblock = site.block(A, B, C)
@@ -120,6 +121,16 @@ def test_a_blocked_port_removes_no_working_instance(site):
 
     unblock()
     wait_until(lambda: is_all_served() and not site.alerts() and "silent" not in site.cli("ls", "web"))
+
+
+@pytest.mark.extended
+def test_the_udp_instance_of_a_dead_host_leaves_before_its_lease_ends(site):
+    for address in A, B:
+        site.keep(address, "stats", address, "8125/udp", "--renew-timeout", 3)
+    wait_until(lambda: site.serves(stats=[A, B]))
+    add_rule(site.hosts[SERVER], f"ip saddr {B} drop", "input")
+    wait_until(lambda: site.serves(stats=[A]))
+    assert site.resolves("peers.stats") == [A, B]
 
 
 @pytest.mark.extended

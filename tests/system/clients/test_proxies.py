@@ -241,6 +241,17 @@ def test_prometheus_follows_a_growing_service(lan):
 
 
 @pytest.mark.soak
+def test_prometheus_keeps_a_failed_target(lan):
+    register(lan, 1)
+    lan.client.run(lan.server.client, "-s", f"127.0.0.1:{lan.server.registry_port}", "register", "web", "127.0.0.9:1",
+                   "--id", "dead", "--ttl", "0", "--check", "tcp://")
+    text = example("prometheus.yml") + "global: {scrape_interval: 1s}\n"
+    lan.client.start("prometheus", f"--config.file={lan.client.write('prometheus.yml', text)}",
+                     "--storage.tsdb.path=/run/prometheus", "--web.listen-address=127.0.0.1:8080")
+    wait_until(lambda: "dead.web.service.local:1" in (get(lan, path="/api/v1/query?query=up==0") or ""))
+
+
+@pytest.mark.soak
 @pytest.mark.parametrize("resolver", ["ares", "native"])
 def test_grpc_round_robin_follows_a_growing_service(lan, resolver):
     pytest.importorskip("grpc")

@@ -15,7 +15,7 @@ import hosts
 from certificates import Authority
 from checked_service import A, B, C, CheckedService, for_each
 from cli_process import CliProcess
-from listing import instance, listed, pairs
+from listing import alerts, instance, listed, pairs
 from ports import free_port
 from rollcall_server import ServerError
 from waiting import TIMEOUT_S, lasts, wait_until
@@ -392,3 +392,31 @@ def test_old_node_presents_its_certificate(cluster, programs, tmp_path):
         assert node.redis_unix().execute_command("RENEW", "web", peer) > 0
         assert "rejected the handshake" not in node.log()
         node.wait_log(f"event=node_connected node={peer}")
+
+
+@pytest.mark.parametrize("release", ["old", "new"])
+def test_run_registers_nothing_early_beside_the_previous_release(mixed, programs, release):
+    s, port = mixed[release], free_port()
+
+    def run(service, port):
+        return CliProcess(s, "run", "--service", service, "--address", STEADY, "--port", port, "--", "sleep", 600,
+                          programs=programs["new"])
+
+    with run("web", port) as web, run("stats", "8125/udp"):
+        wait_served(mixed.values(), "stats", STEADY)
+        web.wait_error("waiting for")
+        assert listed(s, "web") == []
+        with socket.create_server((STEADY, port)):
+            wait_served(mixed.values(), "web", STEADY)
+        assert "retrying" not in web.stderr() and alerts(s, "web") == []
+
+
+@pytest.mark.soak
+def test_run_reports_a_closed_port_to_the_previous_release(server, programs):
+    s, port = server(programs=programs["old"]), free_port()
+    with CliProcess(s, "run", "--service", "web", "--address", STEADY, "--port", port, "--", "sleep", 600,
+                    programs=programs["new"]):
+        wait_until(lambda: alerts(s, "web") == ["crashed", "service_down"])
+        with socket.create_server((STEADY, port)):
+            wait_until(lambda: "service_up" in alerts(s, "web"))
+        assert "failed-start" not in s.cli("alerts").stdout

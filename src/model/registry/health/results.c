@@ -91,7 +91,7 @@ static bool is_selected(const struct entry *e, size_t i, struct ttl_selection s)
 {
     const struct check_spec *spec = &e->pub.checks->specs[i];
     const struct check_state *state = &e->pub.checks->states[i];
-    if (spec->type != CHECK_TTL || state->is_external)
+    if (spec->type != CHECK_TTL || state->is_external || spec_is_unready(e->pub.spec))
         return false;
     if (s.skips_tags && spec->has_tag)
         return false;

@@ -4,6 +4,7 @@
 
 #include "base/text/cstr.h"
 #include "model/registry/private.h"
+#include "model/registry/served.h"
 #include "model/registry/write/op.h"
 
 void registry_set_rights(struct registry *r, registry_may_write_fn *fn, void *arg)
@@ -74,7 +75,7 @@ bool renewal_is_foreign(const struct entry *e, const char *holder, const struct 
     return holder != NULL || registrant_is_revoked(&e->pub);
 }
 
-bool holder_may_return(const struct entry *e)
+static bool is_abandoned(const struct entry *e)
 {
     const struct instance *i = &e->pub;
     if (i->state == STATE_LOST || registrant_is_revoked(i))
@@ -82,5 +83,23 @@ bool holder_may_return(const struct entry *e)
     if (holder_of(e) == NULL) /* The server could not notice the end of its client. */
         return false;
     bool is_stopping = (i->drains & DRAIN_STOPPING) != 0;
-    return is_stopping || i->is_silent || instance_is_overdue(i);
+    return is_stopping || i->is_silent || instance_is_overdue(i) || i->evidence.is_overdue;
+}
+
+bool holder_may_return(const struct entry *e)
+{
+    return is_abandoned(e) || spec_is_unready(e->pub.spec);
+}
+
+int holder_check_unready(const struct entry *e, const struct instance_spec *spec, struct err *x)
+{
+    const struct instance *i = &e->pub;
+    if (!spec_is_unready(spec) || !entry_is_registered(e))
+        return 0;
+    if (spec_is_unready(i->spec) && cstr_equal(holder_of(e), attribute_text(spec, ATTRIBUTE_HOLDER)))
+        return 0;
+    bool may_work = instance_grade(i) < GRADE_LAST_RESORT || instance_is_named(i);
+    if (is_abandoned(e) && !may_work)
+        return 0;
+    return err_set(x, ERR_BLOCKED, "another instance keeps the id \"%s\" until this one is ready", spec->id);
 }

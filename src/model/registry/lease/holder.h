@@ -16,5 +16,7 @@ bool holder_is_superseded(const struct entry *e, const char *holder);
 bool renewal_is_foreign(const struct entry *e, const char *holder, const struct actor *actor);
 /* Returns whether a superseded holder may register again, instead of waiting for the lease to end. */
 bool holder_may_return(const struct entry *e);
+/* Returns ERR_BLOCKED if `spec` is unready, and would replace an instance that may work or that its client wants. */
+int holder_check_unready(const struct entry *e, const struct instance_spec *spec, struct err *x) MUST_CHECK;
 
 #endif

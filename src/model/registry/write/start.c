@@ -157,6 +157,8 @@ static int register_start(struct registry *r, struct op *op, uint64_t now_ms, st
         renew_same(r, op, now_ms, out);
         return 0;
     }
+    if (holder_check_unready(e, op->spec, &x) != 0)
+        return reject(r, op, &x, out);
     if (static_check_write(r, e, &x) != 0)
         return reject(r, op, &x, out);
     if (check_replacement(op, now_ms, &x) != 0)

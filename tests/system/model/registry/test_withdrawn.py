@@ -1,4 +1,4 @@
-"""Drained and lost instances are in no view of their service, even with on_empty = all."""
+"""Drained, lost and unready instances are in no view of their service, even with on_empty = all."""
 
 import json
 from pathlib import Path
@@ -52,6 +52,15 @@ def test_on_empty_omits_drained_instances(server, drain):
     assert len(s.query_records(s.name("peers.web"))) == 2
     s.call("DRAIN", "web", "b", "OFF")
     assert_views_have(s, "b")
+
+
+def test_on_empty_omits_unready_instances(server):
+    s = server(config=CONFIG)
+    s.call("REGISTER", "alias", s.name("web"), 80)
+    s.call("REGISTER", "web", ADDRESSES["b"], 80, "ID", "b", "CHECK", "agent:unready")
+    for check, expected in ("agent:unready", []), ("ttl 1h", ["a"]):
+        s.call("REGISTER", "web", ADDRESSES["a"], 80, "ID", "a", "TAG", "blue", "CHECK", check)
+        assert_views_have(s, *expected)
 
 
 def start_with_lost_instances(server, ttl):

@@ -204,7 +204,7 @@ static void test_main_port(void **state)
         {.ports = "'443/tcp':null,'53/udp':null,'80/tcp':null", .expected = "web 172.17.0.2 80"},
         {.ports = "'443/tcp':null,'80/tcp':null", .open_port = 443, .expected = "web 172.17.0.2 443"},
         {.ports = "'22/tcp':null," ANY_8080, .open_port = 22, .expected = "web HOST 8080"},
-        {.ports = "'53/udp':null", .expected = "web 172.17.0.2 53"},
+        {.ports = "'53/udp':null", .expected = "web 172.17.0.2 53 main=53/udp"},
         {.ports = "'22/tcp':null," ANY_8080, .expected = "web HOST 8080"},
         {.ports = LOOPBACK ",'443/tcp':[" BOUND("", "8443") "]", .expected = "web HOST 8443"},
         {.labels = WEB_AND("port.admin", "22"),
@@ -215,7 +215,7 @@ static void test_main_port(void **state)
         {.labels = WEB_AND("port", "0"), .ports = ANY_8080, .expected = "web 172.17.0.2 0"},
         {.labels = WEB_AND("port", "80/udp"),
          .ports = ANY_8080 ",'80/udp':[" BOUND("", "5353") "]",
-         .expected = "web HOST 5353"},
+         .expected = "web HOST 5353 main=5353/udp"},
     };
     CHECK_ROWS(rows);
 }

@@ -360,7 +360,7 @@ static void invalid_instances_are_rejected(void **state)
     rejects(ONE("\"priority\": 70000"),
             "web.json:3: services[0].priority: invalid PRIORITY \"70000\": expected a number from 0 to 65535");
     rejects(ONE("\"ports\": {\"http\": 1,\n\"x\": \"1/sctp\"}"),
-            "web.json:4: services[0].ports.x: invalid port \"1/sctp\" of \"x\": expected a number, number/tcp or "
+            "web.json:4: services[0].ports.x: invalid named port \"1/sctp\": expected a number, number/tcp or "
             "number/udp");
     rejects(ONE("\"ports\": [1]"),
             "web.json:3: services[0].ports[0]: expected an object such as {\"name\": \"http\", \"port\": 8080}");

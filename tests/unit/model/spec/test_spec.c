@@ -312,6 +312,36 @@ static void test_ports(void **state)
     }
 }
 
+static void test_protocol_of_the_main_port(void **state)
+{
+    static const struct {
+        const char *port, *named;
+        unsigned n_ports;
+        bool may_accept_tcp;
+    } rows[] = {
+        {"53/udp", "80", 2, false}, {"53/udp", "53/udp", 1, false}, {"53", "53/udp", 1, false},
+        {"53", "54/udp", 1, true},  {"53/tcp", "53", 1, true},
+    };
+    for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
+        const struct port_input named = {"other", rows[i].named};
+        struct spec_input in = minimal_input();
+        in.port = rows[i].port;
+        in.ports = &named;
+        in.n_ports = 1;
+        struct instance_spec *d = make(&in);
+        assert_int_equal(d->port, 53);
+        assert_int_equal(d->n_ports, rows[i].n_ports);
+        assert_int_equal(spec_may_accept_tcp(d), rows[i].may_accept_tcp);
+        spec_unref(d);
+    }
+    static const char *const invalid[] = {"0/udp", "65536/udp", "53/", "53/sctp", "/udp", "53/udp/udp"};
+    for (size_t i = 0; i < ARRAY_LEN(invalid); i++) {
+        struct spec_input in = minimal_input();
+        in.port = invalid[i];
+        assert_rejected(&in, ERR_BADARG, "port");
+    }
+}
+
 static void test_checks(void **state)
 {
     const char *checks[3] = {"tcp://:8080", "ttl 15s", "tcp://:1"};
@@ -687,6 +717,7 @@ int main(void)
         cmocka_unit_test(test_tags),
         cmocka_unit_test(test_meta),
         cmocka_unit_test(test_ports),
+        cmocka_unit_test(test_protocol_of_the_main_port),
         cmocka_unit_test(test_checks),
         cmocka_unit_test(test_equality),
         cmocka_unit_test(test_allocation_failure),
