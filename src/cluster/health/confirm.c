@@ -603,12 +603,12 @@ void confirm_probe_port(struct confirmer *c, const struct instance *i, struct po
 
 /* Returns true if this node's probe has succeeded, the owner has offered the instance (PEER_TAKEOVER) and still has it,
  * and this node can write to etcd. */
-static bool should_take_over(const struct confirmer *c, const struct peer_probe *p, enum check_status status)
+static bool should_take_over(const struct confirmer *c, const struct peer_probe *p, const struct instance *i,
+                             enum check_status status)
 {
     bool has_succeeded = status == CHECK_PASSING || status == CHECK_WARNING;
     if (!has_succeeded || p->request.kind != PEER_TAKEOVER || !cluster_store_can_write(c->deps.store))
         return false;
-    const struct instance *i = registry_find(c->registry, p->service, p->spec->id);
     return i != NULL && i->remote_owner == &p->from->info;
 }
 
@@ -618,13 +618,14 @@ static void on_peer_probe_done(void *arg, uint64_t probe, const struct probe_res
     struct confirmer *c = arg;
     enum check_status status = result->status;
     struct peer_probe *p = &c->probes[probe & ~CORE_PEER_PROBE];
+    const struct instance *i = registry_find(c->registry, p->service, p->spec->id);
     if (is_for_suspicion(p) && probe_has_reached_host(result))
         status = CHECK_PASSING;
     if (p->from != NULL)
         send_verdict(c, p->from, &p->request, status);
-    else if (status != CHECK_NONE)
-        p->listener.on_result(p->listener.arg, p->listener.key, result);
-    if (should_take_over(c, p, status)) /* If out of memory, the owner's next failure repeats the request. */
+    else if (status != CHECK_NONE && i != NULL && spec_same_endpoint(i->spec, p->spec))
+        p->listener.on_result(p->listener.arg, i, result);
+    if (should_take_over(c, p, i, status)) /* If out of memory, the owner's next failure repeats the request. */
         (void)!cluster_store_take_over(c->deps.store, p->service, p->spec->id);
     fair_finish(&c->peer_slots, p->share);
     spec_unref(p->spec);

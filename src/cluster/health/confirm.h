@@ -9,9 +9,8 @@ struct confirmer;
 struct instance;
 
 struct port_listener {
-    void (*on_result)(void *arg, uint64_t key, const struct probe_result *result);
+    void (*on_result)(void *arg, const struct instance *i, const struct probe_result *result);
     void *arg;
-    uint64_t key;
 };
 
 /* Copies `deps`, and registers with the core. Returns NULL if out of memory. */
@@ -23,7 +22,8 @@ void confirmer_free(struct confirmer *c); /* Accepts NULL. */
 void confirm_begin(struct confirmer *c);
 /* Handles PEER_PROBE and PEER_TAKEOVER: starts the probe, or replies with CHECK_NONE at once if it cannot run. */
 void confirm_probe(struct confirmer *c, const struct node *from, const struct proxy_request *q);
-/* Probes the instance's port once from this node. The listener is not called if the probe cannot run. */
+/* Probes the instance's port once from this node. The listener is not called if the probe cannot run, or if the
+ * instance has moved or gone meanwhile. */
 void confirm_probe_port(struct confirmer *c, const struct instance *i, struct port_listener listener);
 /* Handles PEER_VERDICT, a peer's probe result. A success ends the confirmation and replaces the withheld failure, if
  * any. The last unsuccessful verdict confirms the failure. A verdict that matches no running confirmation is

@@ -24,7 +24,7 @@
 #define CURRENT_MS        5000 /* A report outranks this node's probes for this long, so one repetition may be lost. */
 #define PAUSE_MS          500  /* A shorter pause, such as a resync at startup, starts no probes. */
 #define SEARCH_MS         8000 /* The clients of a failed node have moved within this time. */
-#define SLICE             2000 /* Instances scanned per event loop iteration. */
+#define SLICE             500  /* Instances scanned per event loop iteration. Their port probes must all find a slot. */
 #define UNANSWERED_MAX    4096 /* The scan waits at this many messages, to leave room for proxied renewals. */
 
 #define NO_VERDICT plain_verdict(STATE_NONE)
@@ -85,7 +85,6 @@ void overlay_free(struct overlay *o)
         free(r);
     map_fini(&o->reports);
     stand_ins_fini(&o->stand_ins);
-    silent_clients_fini(&o->clients);
     free(o);
 }
 

@@ -1,10 +1,6 @@
 #include "cluster/health/silent_clients.h"
 
-#include <stdlib.h>
-
-#include "base/hash.h"
 #include "base/minmax.h"
-#include "base/text/cstr.h"
 #include "cluster/health/confirm.h"
 #include "cluster/membership/messages.h"
 #include "cluster/store/record.h"
@@ -12,35 +8,6 @@
 #include "model/registry/lease/overdue.h"
 
 #define CLOSED_PROBES 2 /* A port that has been open counts as closed after this many failures in a row. */
-
-/* What is known of the client of one instance. The key is a 64-bit hash; two instances whose keys collide would keep
- * resetting each other's record. */
-struct client_record {
-    struct map_node by_key;
-    uint64_t revision; /* Of the instance. A write makes the record void. */
-    uint64_t since_ms; /* When any node last received a renewal, or else when this node began to listen. */
-    bool was_heard;    /* It is the former. */
-    uint64_t open_ms;  /* The latest successful probe of the port, or 0. */
-    /* The remaining members describe the time after since_ms. */
-    bool was_found_silent;
-    enum sign port;
-    unsigned n_failures;
-    uint64_t replied_ms; /* The first reply, or 0. */
-};
-
-static void forget_clients(struct silent_clients *s)
-{
-    MAP_FOR_EACH_SAFE (struct client_record, c, &s->clients, by_key) {
-        map_remove(&s->clients, &c->by_key);
-        free(c);
-    }
-}
-
-void silent_clients_fini(struct silent_clients *s)
-{
-    forget_clients(s);
-    map_fini(&s->clients);
-}
 
 static unsigned count_failed_nodes(const struct membership *m)
 {
@@ -61,7 +28,7 @@ void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64
         return;
     s->until_ms = s->deps->time->now_ms;
     if (!was_listening)
-        forget_clients(s);
+        s->outage++;
     else if (!s->hears_any && registry_silent_counts(core_deps(s->deps->core)->registry).n_remote >= 2)
         s->blind_ms = s->until_ms;
     s->hears_any = false;
@@ -72,52 +39,22 @@ void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64
     s->settled_ms = s->until_ms + settling_ms;
 }
 
-/* The key includes the holder, so that a client that registers after the outage inherits no evidence. */
-static uint64_t key_of(const struct silent_clients *s, const struct instance *i)
-{
-    char path[RECORD_PATH_MAX];
-    const char *holder = attribute_text(i->spec, ATTRIBUTE_HOLDER);
-    (void)record_path(i->service->name, i->spec->id, path);
-    return hash_text(path, context_hash(s->deps->ctx, cstr_or_empty(holder)));
-}
-
-static struct client_record *find_client(const struct silent_clients *s, uint64_t key)
-{
-    return map_entry(map_first(&s->clients, key), offsetof(struct client_record, by_key));
-}
-
 /* Returns the record of the instance's client, or NULL if there is none or it has become void: by time, or by a write
  * of the instance. That write may come while this node still listens, because it notices late that etcd has space. */
-static struct client_record *find_current(const struct silent_clients *s, const struct instance *i)
+static struct last_heard *find_current(const struct silent_clients *s, const struct instance *i)
 {
-    if (s->clients.len == 0 || s->deps->time->now_ms >= s->settled_ms || renew_timeout_ms(i->spec) == 0)
+    if (i->kept == NULL || s->deps->time->now_ms >= s->settled_ms)
         return NULL;
-    struct client_record *c = find_client(s, key_of(s, i));
-    return c != NULL && c->revision == i->revision ? c : NULL;
+    struct last_heard *c = &i->kept->heard;
+    return c->outage == s->outage && c->revision == i->revision && renew_timeout_ms(i->spec) != 0 ? c : NULL;
 }
 
-/* Starts a record, in place of a void one if there is one. Returns NULL if out of memory. */
-static struct client_record *add_client(struct silent_clients *s, const struct instance *i)
-{
-    uint64_t key = key_of(s, i);
-    struct client_record *c = find_client(s, key);
-    if (c != NULL)
-        map_remove(&s->clients, &c->by_key);
-    else
-        c = malloc(sizeof(*c));
-    if (c == NULL)
-        return NULL;
-    *c = (struct client_record){.revision = i->revision, .since_ms = s->until_ms, .port = SIGN_PENDING};
-    map_insert(&s->clients, &c->by_key, key);
-    return c;
-}
-
-static uint64_t silent_ms(const struct silent_clients *s, const struct client_record *c)
+static uint64_t silent_ms(const struct silent_clients *s, const struct last_heard *c)
 {
     return s->until_ms - c->since_ms;
 }
 
-static bool is_quiet(const struct silent_clients *s, const struct client_record *c, const struct instance *i)
+static bool is_quiet(const struct silent_clients *s, const struct last_heard *c, const struct instance *i)
 {
     return silent_ms(s, c) >= (uint64_t)renew_timeout_ms(i->spec) * PROBE_PERCENT / 100;
 }
@@ -133,7 +70,7 @@ static bool has_live_owner(const struct silent_clients *s, const struct instance
     return node_has_session(owner) && !node_is_self(owner) && !owner->heartbeat.has_failed;
 }
 
-static bool is_silent(const struct silent_clients *s, const struct client_record *c, const struct instance *i)
+static bool is_silent(const struct silent_clients *s, const struct last_heard *c, const struct instance *i)
 {
     uint64_t limit_ms = renew_timeout_ms(i->spec);
     if (s->has_failed_nodes)
@@ -145,19 +82,21 @@ static bool is_silent(const struct silent_clients *s, const struct client_record
 
 /* While etcd is only full, a live owner judges its clients, and may not know yet that it should notify its peers. A
  * client that this node has found silent stays so until there is a sign of life or a write, because the owner's first
- * report comes some time after its new session. */
-static const struct client_record *find_judged_client(const struct silent_clients *s, const struct instance *i)
+ * report comes some time after its new session. After the outage, an open port is such a sign: this node may have been
+ * the only one that did not hear the client. */
+static const struct last_heard *find_judged_client(const struct silent_clients *s, const struct instance *i)
 {
-    const struct client_record *c = find_current(s, i);
+    const struct last_heard *c = find_current(s, i);
     if (c != NULL && c->was_found_silent && c->port != SIGN_SUCCESS)
         return c;
-    bool is_left_to_owner = s->has_etcd && !s->is_deaf && has_live_owner(s, i);
-    return is_left_to_owner ? NULL : c;
+    bool is_port_open = c != NULL && c->port == SIGN_SUCCESS;
+    bool hears_owner = (s->has_etcd && !s->is_deaf) || (!s->is_listening && is_port_open);
+    return hears_owner && has_live_owner(s, i) ? NULL : c;
 }
 
 void silent_clients_receive(struct silent_clients *s, const struct instance *i)
 {
-    struct client_record *c = find_current(s, i);
+    struct last_heard *c = find_current(s, i);
     if (c == NULL)
         return;
     c->since_ms = s->until_ms;
@@ -171,18 +110,17 @@ void silent_clients_receive(struct silent_clients *s, const struct instance *i)
 /* An etcd member without a quorum can replace the local snapshot during the outage. That is no sign of life. */
 static void follow_initial_load(struct silent_clients *s, const struct instance *i)
 {
-    if (!s->is_listening || s->has_etcd)
-        return;
-    struct client_record *c = find_client(s, key_of(s, i));
-    if (c != NULL && c->revision == PRELOADED_REVISION)
-        c->revision = i->revision;
+    if (s->is_listening && !s->has_etcd && i->kept->heard.revision == PRELOADED_REVISION)
+        i->kept->heard.revision = i->revision;
 }
 
 void silent_clients_update(struct silent_clients *s, struct instance *i)
 {
+    if (i->kept == NULL)
+        return;
     follow_initial_load(s, i);
     bool was_heard = instance_take_heard(i);
-    struct client_record *c = find_current(s, i);
+    struct last_heard *c = find_current(s, i);
     if (c != NULL && was_heard) { /* Before the record existed, the flag may have been set at any time. */
         const struct proxy_request q = {.kind = PEER_HEARD, .service = i->service->name, .id = i->spec->id};
         silent_clients_receive(s, i);
@@ -192,10 +130,11 @@ void silent_clients_update(struct silent_clients *s, struct instance *i)
     }
     if (!s->is_listening || renew_timeout_ms(i->spec) == 0)
         return;
-    if (c == NULL)
-        c = add_client(s, i);
-    if (c == NULL)
-        return;
+    if (c == NULL) {
+        c = &i->kept->heard;
+        *c = (struct last_heard){
+            .revision = i->revision, .outage = s->outage, .since_ms = s->until_ms, .port = SIGN_PENDING};
+    }
     c->was_found_silent = find_judged_client(s, i) != NULL && is_silent(s, c, i);
     bool is_heard = !is_quiet(s, c, i) && (c->was_heard || !i->is_silent);
     if (s->is_deaf && c->port == SIGN_SUCCESS) /* All clients may use other nodes, so a port must stand in. */
@@ -217,7 +156,7 @@ static bool misses_reports_of_owner(const struct silent_clients *s, const struct
 
 bool silent_clients_missed_restart(const struct silent_clients *s, const struct instance *i)
 {
-    const struct client_record *c = find_current(s, i);
+    const struct last_heard *c = find_current(s, i);
     bool is_port_open = c != NULL && c->port == SIGN_SUCCESS;
     if (!is_port_open || !misses_reports_of_owner(s, i))
         return false;
@@ -232,10 +171,10 @@ static bool needs_port_probe(const struct instance *i)
            spec_may_accept_tcp(i->spec);
 }
 
-static void on_port_result(void *arg, uint64_t key, const struct probe_result *result)
+static void on_port_result(void *arg, const struct instance *i, const struct probe_result *result)
 {
     const struct silent_clients *s = arg;
-    struct client_record *c = find_client(s, key);
+    struct last_heard *c = find_current(s, i);
     if (c == NULL)
         return;
     if (result->kind != FAILURE_TIMEOUT && c->replied_ms == 0)
@@ -253,17 +192,16 @@ static void on_port_result(void *arg, uint64_t key, const struct probe_result *r
 
 void silent_clients_probe(struct silent_clients *s, struct confirmer *confirmer, const struct instance *i)
 {
-    const struct client_record *c = find_judged_client(s, i);
+    const struct last_heard *c = find_judged_client(s, i);
     if (c == NULL || !spec_has_keeper(i->spec) || !spec_may_accept_tcp(i->spec))
         return;
     if (s->is_deaf || is_quiet(s, c, i) || instance_is_overdue(i)) /* A deaf node must see the port while it is open. */
-        confirm_probe_port(confirmer, i,
-                           (struct port_listener){.on_result = on_port_result, .arg = s, .key = c->by_key.hash});
+        confirm_probe_port(confirmer, i, (struct port_listener){.on_result = on_port_result, .arg = s});
 }
 
 void silent_clients_add_evidence(const struct silent_clients *s, const struct instance *i, struct evidence *ev)
 {
-    const struct client_record *c = find_judged_client(s, i);
+    const struct last_heard *c = find_judged_client(s, i);
     if (c == NULL)
         return;
     if (is_silent(s, c, i))

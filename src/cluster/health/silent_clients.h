@@ -4,16 +4,15 @@
 #ifndef CLUSTER_HEALTH_SILENT_CLIENTS_H
 #define CLUSTER_HEALTH_SILENT_CLIENTS_H
 
-#include "base/map.h"
 #include "cluster/health/health.h"
-#include "model/registry/instance.h"
+#include "model/registry/host.h"
 
 struct confirmer;
 
 /* Times are on the lease clock, which does not count a stall of this node. */
 struct silent_clients {
     const struct shared_health_deps *deps;
-    struct map clients;
+    uint32_t outage; /* How often this node has begun to listen. */
     bool is_listening;
     bool has_etcd;         /* It is only full, so the live nodes still renew the leases that they own. */
     bool is_deaf;          /* This node has started since, without a session, so it receives no reports from peers. */
@@ -24,7 +23,6 @@ struct silent_clients {
     bool hears_any;        /* The current scan has found a remote client that is heard. */
 };
 
-void silent_clients_fini(struct silent_clients *s);
 /* Starts a scan of the registry. When this node or a peer can write again, the evidence lasts for another
  * `settling_ms`, in which the owners gather their own. */
 void silent_clients_begin_scan(struct silent_clients *s, bool lacks_etcd, uint64_t settling_ms);

@@ -36,10 +36,26 @@ struct host_client {
     void *watch;
 };
 
-struct kept_instance {
+/* When the client of an instance was last heard while etcd accepted no writes, and what its port has done since.
+ * cluster/health/silent_clients.c maintains it. It is kept for each instance, because a client may give up only one. */
+struct last_heard {
+    uint64_t revision; /* Of the instance. A write makes the record void, */
+    uint32_t outage;   /* and so does the next outage. They are numbered from 1. */
+    bool was_heard;
+    uint64_t since_ms; /* When any node last received a renewal or, without was_heard, this node began to listen. */
+    uint64_t open_ms;  /* The latest successful probe of the port, or 0. */
+    /* The remaining members describe the time after since_ms. */
+    bool was_found_silent;
+    enum sign port;
+    unsigned n_failures;
+    uint64_t replied_ms; /* The first reply, or 0. */
+};
+
+struct kept_instance { /* An instance with a RENEW_TIMEOUT has one even without a KEEPER. */
     struct instance *instance;
-    struct host_client *client; /* NULL if the instance no longer has one, or memory ran out. */
+    struct host_client *client; /* NULL if the instance has none, or memory ran out. */
     struct list in_client;
+    struct last_heard heard;
     void *watch; /* Private to control/health/suspicion.c, which clears it when the instance is removed. */
 };
 

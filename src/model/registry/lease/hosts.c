@@ -5,6 +5,7 @@
 
 #include "base/hash.h"
 #include "base/text/cstr.h"
+#include "model/registry/lease/overdue.h"
 #include "model/registry/private.h"
 
 #define CLAIMS     4096
@@ -70,13 +71,9 @@ static struct client_host *host_get(struct registry *r, const char *address)
     return host;
 }
 
-/* Likewise for the client that `d` names. Also allocates i->kept. */
-static struct host_client *client_get(struct registry *r, struct instance *i, const struct instance_spec *d)
+/* Likewise for the client that `d` names. */
+static struct host_client *client_get(struct registry *r, const struct instance_spec *d)
 {
-    if (i->kept == NULL)
-        i->kept = calloc(1, sizeof(*i->kept));
-    if (i->kept == NULL)
-        return NULL;
     uint64_t key = registry_client_key(r, attribute_text(d, ATTRIBUTE_KEEPER), attribute_text(d, ATTRIBUTE_HOLDER));
     struct host_client *client = registry_client(r, key);
     if (client != NULL)
@@ -95,7 +92,11 @@ static struct host_client *client_get(struct registry *r, struct instance *i, co
 
 int hosts_prepare(struct registry *r, struct instance *i, const struct instance_spec *d)
 {
-    if (spec_has_keeper(d) && client_get(r, i, d) == NULL)
+    if (!spec_has_keeper(d) && renew_timeout_ms(d) == 0)
+        return 0;
+    if (i->kept == NULL)
+        i->kept = calloc(1, sizeof(*i->kept));
+    if (i->kept == NULL || (spec_has_keeper(d) && client_get(r, d) == NULL))
         return ERR_NOMEM;
     return 0;
 }
@@ -108,6 +109,8 @@ static void set_client(struct client_hosts *h, struct instance *i, struct host_c
         if (list_is_empty(&old->instances))
             list_push(&h->unused, &old->unused);
     }
+    if (client != old) /* A successor inherits no evidence. */
+        i->kept->heard.outage = 0;
     i->kept->instance = i;
     i->kept->client = client;
     if (client != NULL) {
@@ -182,8 +185,8 @@ static void count_instance(struct registry *r, struct service *s, struct contrib
 void hosts_set_spec(struct registry *r, struct instance *i, const struct instance_spec *old)
 {
     struct host_client *client = NULL;
-    if (i->spec != NULL && spec_has_keeper(i->spec))
-        client = client_get(r, i, i->spec);
+    if (i->spec != NULL && hosts_prepare(r, i, i->spec) == 0 && spec_has_keeper(i->spec))
+        client = client_get(r, i->spec);
     if (i->kept == NULL)
         return;
     count_instance(r, i->service, (struct contribution){client, i->spec, i->state}, 1);
