@@ -408,7 +408,6 @@ struct race {
     struct pollfd *sockets;
     size_t n, n_open;
     struct tls *tls;
-    bool has_begun_tls;
 };
 
 /* Continues the attempts whose sockets are ready. Gives the client the first connection that is complete. */
@@ -419,7 +418,7 @@ static void race_continue(struct race *r, struct client *c, struct err *e)
         if (a->socket->revents == 0)
             continue;
         int rc = attempt_continue(a, r->tls, e);
-        r->has_begun_tls |= a->tls != NULL;
+        c->has_begun_tls |= a->tls != NULL;
         if (rc == ERR_MORE)
             continue;
         if (rc == 0) {
@@ -475,6 +474,7 @@ static int open_any(struct client *c, struct tls *tls, struct err *e)
         r.attempts[i].socket = &r.sockets[i];
     }
     void (*on_pipe)(int) = signal(SIGPIPE, SIG_IGN);
+    c->has_begun_tls = false;
     int rc = race_run(&r, c, e);
     for (size_t i = 0; i < r.n; i++) {
         attempt_close(&r.attempts[i]);
@@ -484,7 +484,7 @@ static int open_any(struct client *c, struct tls *tls, struct err *e)
     signal(SIGPIPE, on_pipe);
     free(r.attempts);
     free(r.sockets);
-    if (rc == 0 || !r.has_begun_tls || c->options->tls_note == NULL)
+    if (rc == 0 || !c->has_begun_tls || c->options->tls_note == NULL)
         return rc;
     const struct err cause = *e;
     return err_set(e, rc, "%s; %s", cause.text, c->options->tls_note);

@@ -55,6 +55,7 @@ struct client {
     const struct client_options *options;
     size_t server_index;     /* index of the server in use, or of the next one to try */
     struct client_wait wait; /* time limit of the current request */
+    bool has_begun_tls;      /* a server has accepted the latest attempt to connect, at least for a handshake */
     struct reply_source source;
     int64_t feature_level; /* from the latest HELLO */
     uint64_t hello_ms;     /* when that was sent, on the monotonic clock */

@@ -4,9 +4,11 @@
 #include "client/lease_client.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
 
-#define FLUSH_AT        (CLIENT_PIPELINE / 2) /* requests */
-#define OUTAGE_RETRY_MS 2000                  /* An outage refuses all clients, so none retries at once. */
+#define FLUSH_AT           (CLIENT_PIPELINE / 2) /* requests */
+#define OUTAGE_RETRY_MS    2000                  /* An outage refuses all clients, so none retries at once. */
+#define TIMEOUT_FACTOR_MAX 4
 
 struct lease_round {
     struct lease_client *parent;
@@ -154,12 +156,14 @@ void lease_client_reload(struct lease_client *c)
     client_settings_reload(c->settings, &c->options);
 }
 
-/* A node that hangs must leave time for the next. If all have failed, they may only be slow. */
+/* A node that hangs must leave time for the next. If all have failed, they may only be slow. Each attempt adds
+ * to their work, so a fleet whose timeouts did not grow would keep them overloaded. */
 static void limit_timeout(struct lease_client *c)
 {
     size_t n_servers = client_server_count(&c->client);
-    c->options.timeout_ms = c->timeout_ms;
-    if (n_servers > 1 && c->n_unanswered < n_servers)
+    size_t n_rounds = MIN(c->n_unanswered / n_servers, TIMEOUT_FACTOR_MAX);
+    c->options.timeout_ms = c->timeout_ms * (uint32_t)MAX(n_rounds, 1);
+    if (n_servers > 1 && n_rounds == 0)
         c->options.timeout_ms = (uint32_t)clock_earlier(c->timeout_ms, c->renew_ms);
 }
 
@@ -183,8 +187,11 @@ int lease_client_open(struct lease_client *c, struct err *e)
     limit_timeout(c);
     int rc = client_open(&c->client, e);
     c->has_chosen = rc != ERR_IO; /* If no server has responded, the choice was blind. */
-    if (rc == ERR_IO)
-        c->n_unanswered = client_server_count(&c->client);
+    if (rc != ERR_IO)
+        return rc;
+    if (!c->client.has_begun_tls) /* A longer wait for servers that are unreachable would only delay the next SYN. */
+        c->n_unanswered = 0;
+    c->n_unanswered += client_server_count(&c->client);
     return rc;
 }
 
@@ -291,6 +298,7 @@ int lease_client_sync_now(struct lease_client *c, struct err *e)
     size_t n_servers = client_server_count(&c->client);
     c->has_chosen = true; /* Each server gets one attempt. */
     for (size_t n_left = c->client.fd >= 0 ? n_servers : n_servers - 1;; n_left--) {
+        c->n_unanswered = MIN(c->n_unanswered, n_servers);
         int rc = c->client.fd < 0 ? lease_client_open(c, e) : 0;
         if (rc != 0)
             return rc;

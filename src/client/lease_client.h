@@ -49,7 +49,7 @@ struct lease_client {
     uint64_t due_ms;       /* clock_mono_ms of the next renewal or, without a connection, of the next attempt */
     uint64_t heartbeat_ms; /* clock_mono_ms of the next HEARTBEAT, or UINT64_MAX until the next sync */
     uint64_t renew_ms; /* the interval that the shortest lease needs; UINT64_MAX at first, and the user may lower it */
-    uint32_t timeout_ms; /* the upper limit of options.timeout_ms; the user may lower it */
+    uint32_t timeout_ms; /* the basis of options.timeout_ms; the user may lower it */
     size_t n_unanswered; /* servers that have failed to reply since the latest prompt renewal */
     size_t used_index;   /* the server of the latest successful renewal, or SIZE_MAX */
     bool has_chosen;     /* client_choose_server has run since then. */

@@ -25,7 +25,7 @@ struct token_rates {
     struct fair_demand total;           /* In stand_ins.tokens. The sum of `demand`. */
     uint64_t demand[STAND_IN_RANKS];    /* The probe rates that the current scan has found to be needed. */
     uint64_t allowance[STAND_IN_RANKS]; /* The token's part, less what the lower ranks needed in the previous scan. */
-    char name[AUTHOR_SIZE];             /* "" for the administrators. */
+    struct map_node node;               /* The hash stands for the token's name. */
 };
 
 void stand_ins_init(struct stand_ins *s, const struct shared_health_deps *deps)
@@ -38,6 +38,7 @@ void stand_ins_fini(struct stand_ins *s)
 {
     LIST_FOR_EACH_SAFE (struct token_rates, token, &s->tokens, total.link)
         free(token);
+    map_fini(&s->by_token);
 }
 
 /* Divides `rate` among the token's ranks, and forgets its demand. */
@@ -54,16 +55,14 @@ static void allot(struct token_rates *token, uint64_t rate)
 /* Returns the rates of the instance's token, or NULL if out of memory. A new token may use whatever is left. */
 static struct token_rates *rates_of(struct stand_ins *s, const struct instance *i)
 {
-    const char *name = spec_token(i->spec);
-    if (name == NULL)
-        name = "";
-    LIST_FOR_EACH (struct token_rates, token, &s->tokens, total.link)
-        if (strcmp(token->name, name) == 0)
-            return token;
-    struct token_rates *token = calloc(1, sizeof(*token));
+    uint64_t hash = context_hash(s->deps->ctx, cstr_or_empty(spec_token(i->spec)));
+    struct token_rates *token = map_entry(map_first(&s->by_token, hash), offsetof(struct token_rates, node));
+    if (token != NULL)
+        return token;
+    token = calloc(1, sizeof(*token));
     if (token == NULL)
         return NULL;
-    CSTR_COPY(token->name, name);
+    map_insert(&s->by_token, &token->node, hash);
     allot(token, BUDGET);
     list_push(&s->tokens, &token->total.link);
     return token;
@@ -93,6 +92,7 @@ void stand_ins_begin_scan(struct stand_ins *s, bool lacks_etcd, bool is_settling
             allot(token, level);
         } else {
             list_remove(&token->total.link);
+            map_remove(&s->by_token, &token->node);
             free(token);
         }
     }

@@ -3,6 +3,7 @@
 #ifndef CLUSTER_HEALTH_STAND_IN_H
 #define CLUSTER_HEALTH_STAND_IN_H
 
+#include "base/map.h"
 #include "cluster/health/health.h"
 #include "model/registry/instance.h"
 
@@ -12,6 +13,7 @@
 struct stand_ins {
     const struct shared_health_deps *deps;
     struct list tokens;       /* The tokens whose instances have needed a stand-in in this scan or the previous one. */
+    struct map by_token;      /* The same. */
     uint64_t granted;         /* The probe rate that the current scan has admitted. */
     uint32_t min_interval_ms; /* Between this node's regular probes of one check. */
     bool lacks_etcd, is_settling; /* See stand_ins_begin_scan. */

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/hash.h"
 #include "base/minmax.h"
 #include "base/text/cstr.h"
 
@@ -19,13 +20,15 @@ void budget_fini(struct probe_budget *b)
 {
     LIST_FOR_EACH_SAFE (struct budget_account, a, &b->accounts, demand.link)
         free(a);
+    map_fini(&b->by_token);
 }
 
 struct budget_account *budget_get(struct probe_budget *b, const char *token)
 {
     if (token == NULL)
         token = "";
-    LIST_FOR_EACH (struct budget_account, a, &b->accounts, demand.link) {
+    uint64_t hash = hash_text(token, 0); /* Only administrators choose the names. */
+    MAP_FOR_EACH_HASH (struct budget_account, a, &b->by_token, node, hash) {
         if (strcmp(a->token, token) == 0) {
             a->refs++;
             return a;
@@ -37,7 +40,7 @@ struct budget_account *budget_get(struct probe_budget *b, const char *token)
     *a = (struct budget_account){.budget = b, .refs = 1};
     CSTR_COPY(a->token, token);
     list_push(&b->accounts, &a->demand.link);
-    b->n_accounts++;
+    map_insert(&b->by_token, &a->node, hash);
     return a;
 }
 
@@ -48,7 +51,7 @@ void budget_put(struct budget_account *a)
     a->refs--;
     if (a->refs > 0)
         return;
-    a->budget->n_accounts--;
+    map_remove(&a->budget->by_token, &a->node);
     list_remove(&a->demand.link);
     free(a);
 }
@@ -125,5 +128,5 @@ uint32_t budget_interval_ms(const struct budget_account *a, const struct check_s
 
 bool budget_is_large(const struct budget_account *a)
 {
-    return a->n_checks * a->budget->n_accounts > a->budget->n_checks;
+    return a->n_checks * a->budget->by_token.len > a->budget->n_checks;
 }

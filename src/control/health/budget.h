@@ -27,15 +27,17 @@ enum budget_class {
 
 struct probe_budget {
     struct list accounts;
+    struct map by_token; /* the same */
     uint64_t level;      /* the most that a token may use, in cost per hour */
     uint32_t longest_ms; /* the greatest budget_min_interval_ms of any token */
     bool is_stale;       /* A cost has changed since those two were computed. */
-    uint64_t n_checks, n_accounts;
+    uint64_t n_checks;
 };
 
 /* What the checks of one token, or of all administrators, cost. */
 struct budget_account {
     struct fair_demand demand; /* in budget->accounts; cost per hour at the default intervals */
+    struct map_node node;
     struct probe_budget *budget;
     uint64_t cost[BUDGET_CLASSES]; /* of probing every check of a class once */
     uint64_t n_checks;

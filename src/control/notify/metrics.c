@@ -24,6 +24,7 @@ const struct metric_table notify_metrics = METRIC_TABLE(INFO_NOTIFY, rows);
 void notify_collect(const struct notify *n, struct metric_sink *sink)
 {
     struct notify_values v = {.is_sender = (notify_sending(n) & notify_all_bits(n)) != 0};
-    notify_totals(n, &v.totals);
+    if (!sink->is_skipped[INFO_NOTIFY]) /* It visits every alert, and each agent sends INFO when it connects. */
+        notify_totals(n, &v.totals);
     metrics_emit(sink, &notify_metrics, &v);
 }

@@ -20,10 +20,12 @@
 
 #include "base/io/clock.h"
 #include "base/io/timer.h"
+#include "base/minmax.h"
 #include "base/text/cstr.h"
 
 #define READ_BYTES        65536     /* larger than a TLS record */
-#define READS             4         /* maximum reads per event loop iteration */
+#define RECEIVE_BYTES     (1 << 20) /* input per event loop iteration */
+#define READ_COST_BYTES   1024      /* the least that a read counts for */
 #define WRITE_BYTES       (1 << 18) /* output collected for one write */
 #define KEEPALIVE_CHECK_S 0.5       /* interval between keepalive checks */
 #define PING_IDLE_MS      1000      /* time without input before a ping is sent */
@@ -80,14 +82,14 @@ static void set_interest(struct grpc *g)
     ev_io_start(g->loop, &g->io);
 }
 
-/* Passes input to nghttp2, and fails the connection on an error. Reads at most READS times, so that a server cannot
- * monopolize the event loop with frames that flow control does not cover. Remaining input keeps the socket readable,
- * because OpenSSL reads one record at a time and returns all of it. */
+/* Passes input to nghttp2, and fails the connection on an error. The input is limited, so that a server cannot
+ * monopolize the event loop with frames that flow control does not cover. The limit is in bytes, because OpenSSL reads
+ * one record at a time, which may hold a single response. Remaining input keeps the socket readable. */
 static void receive(struct grpc *g)
 {
     uint8_t bytes[READ_BYTES];
     struct err e;
-    for (int i = 0; i < READS && g->state != GRPC_CLOSED; i++) {
+    for (size_t total = 0; total < MIN(g->buffer_max, RECEIVE_BYTES) && g->state != GRPC_CLOSED;) {
         ssize_t n = transport_read(g->io.fd, g->tls_conn, bytes, sizeof(bytes), &e);
         if (n == 0)
             break;
@@ -95,6 +97,7 @@ static void receive(struct grpc *g)
             fail(g, ERR_UNAVAILABLE, e.text);
             break;
         }
+        total += MAX((size_t)n, READ_COST_BYTES);
         g->received_ms = clock_mono_ms();
         if (grpc_receive(g, bytes, (size_t)n) != 0)
             fail(g, ERR_UNAVAILABLE, "the server does not support HTTP/2");

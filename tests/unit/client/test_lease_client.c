@@ -263,6 +263,7 @@ static void reply_is_awaited_for_one_interval_until_all_servers_have_missed_it(v
     net_a->reply_ms = net_b->reply_ms = 0;
     assert_sends(step(), ""); /* Only a renewal shows that the server is prompt. */
     assert_int_equal(patience_ms(), TIMEOUT_MS);
+    assert_int_equal(patience_ms(), 2 * TIMEOUT_MS);
 
     net_a->reply_ms = net_b->reply_ms = RENEW_MS / 2 - 1;
     assert_int_equal(step(), 0);
@@ -290,6 +291,28 @@ static void greeting_is_awaited_for_one_interval_too(void **state)
     assert_int_equal(fake_now_ms - NET_START_MS, 3 * 2000);
     assert_int_equal(step(), ERR_IO);
     assert_int_equal(fake_now_ms - NET_START_MS, 3 * 2000 + 3 * TIMEOUT_MS);
+}
+
+static void patience_grows_until_a_busy_server_completes_the_handshake(void **state)
+{
+    f.client.options.has_tls = true;
+    add_lease();
+    net_a->handshake_ms = net_b->handshake_ms = net_c->handshake_ms = 3 * TIMEOUT_MS;
+    assert_int_equal(step(), ERR_IO);
+    assert_int_equal(step(), ERR_IO);
+    assert_int_equal(step(), 0);
+    assert_int_equal(patience_ms(), RENEW_MS);
+}
+
+static void patience_does_not_grow_for_servers_that_are_off(void **state)
+{
+    f.client.options.has_tls = true;
+    f.client.options.server = "a";
+    net_a->connect_ms = NEVER;
+    for (unsigned n = 1; n <= 5; n++) {
+        assert_int_equal(step(), ERR_IO);
+        assert_int_equal(fake_now_ms - NET_START_MS, n * TIMEOUT_MS);
+    }
 }
 
 /* ── failover ── */
@@ -458,6 +481,8 @@ int main(void)
                                         tear_down),
         cmocka_unit_test_setup_teardown(only_server_gets_the_whole_timeout_and_no_probe, set_up, tear_down),
         cmocka_unit_test_setup_teardown(greeting_is_awaited_for_one_interval_too, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(patience_grows_until_a_busy_server_completes_the_handshake, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(patience_does_not_grow_for_servers_that_are_off, set_up, tear_down),
         cmocka_unit_test_setup_teardown(trouble_with_a_server_selects_the_next, set_up, tear_down),
         cmocka_unit_test_setup_teardown(server_is_kept_only_while_it_reports_an_outage, set_up, tear_down),
         cmocka_unit_test_setup_teardown(unavailable_server_is_kept_if_it_handles_something_or_is_alone, set_up,

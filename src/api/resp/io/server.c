@@ -297,6 +297,7 @@ int protocol_server_new(const struct protocol_module_deps *deps, const struct co
     list_init(&c->watching);
     list_init(&c->lingering);
     c->handshakes = (struct handshakes){c->loop, main_loop_slices(deps->main_loop, SLICES_HANDSHAKE), conn_handshake};
+    c->node_handshakes = (struct handshakes){c->loop, c->output, conn_handshake};
     listeners_init(&c->listeners, c->loop,
                    &(struct listeners_callbacks){.accepted = on_accepted, .refused = on_refused, .arg = c});
     ev_timer_init(&c->linger, on_linger, 0., 0.);

@@ -81,7 +81,8 @@ struct protocol_server {
     struct list dirty, watching, lingering;
     struct admission admission;
     struct handshakes handshakes;
-    struct tls *tls; /* NULL if TLS is not configured */
+    struct handshakes node_handshakes; /* A node gives up after a second, so it must not queue behind a fleet. */
+    struct tls *tls;                   /* NULL if TLS is not configured */
     struct listeners listeners;
     ev_timer linger;
     bool is_paused, requires_tls;

@@ -6,11 +6,23 @@
 
 #define HANDSHAKE_RECORD 22
 
+static bool is_from_node_host(const struct conn *c)
+{
+    const struct command_cluster *cluster = c->server->shared.cluster;
+    if (cluster == NULL || c->client.access.is_local)
+        return false;
+    for (const struct node_info *node = cluster->nodes->self; node != NULL; node = node->next)
+        if (strcmp(node->host, c->client.access.address) == 0)
+            return true;
+    return false;
+}
+
 /* Stops the connection's ordinary I/O, and schedules conn_handshake for when the socket is ready for `events`. */
 static void wait_for(struct conn *c, int events)
 {
+    const struct handshakes *queue = is_from_node_host(c) ? &c->server->node_handshakes : &c->server->handshakes;
     ev_io_stop(c->server->loop, &c->io);
-    handshake_wait(&c->server->handshakes, &c->handshake, c->io.fd, events, c->admission.source);
+    handshake_wait(queue, &c->handshake, c->io.fd, events, c->admission.source);
 }
 
 /* Decides with the current CAs whether the client may act as a node, and ends the connection of a node that may not. */
