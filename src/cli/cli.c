@@ -122,14 +122,16 @@ int cli_request_unchecked(struct cli *cli, const char *const *argv, size_t n, st
     return rc != 0 ? cli_fail_err(&e) : CLI_OK;
 }
 
+int cli_check(const char *command, enum reply_type type, struct reply *r)
+{
+    int status = check_reply(command, r);
+    return status == CLI_OK ? cli_expect(r, type, 0) : status;
+}
+
 int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_type type, struct reply *out)
 {
     int status = cli_request_unchecked(cli, argv, n, out);
-    if (status == CLI_OK)
-        status = check_reply(argv[0], out);
-    if (status != CLI_OK)
-        return status;
-    return cli_expect(out, type, 0);
+    return status == CLI_OK ? cli_check(argv[0], type, out) : status;
 }
 
 int cli_ask(const struct client_options *options, const char *const *argv, size_t n, struct reply *out, struct err *e)

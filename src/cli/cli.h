@@ -12,6 +12,8 @@ extern const struct cli_command cli_commands[]; /* terminated by an entry with a
 int cli_request(struct cli *cli, const char *const *argv, size_t n, enum reply_type type, struct reply *out);
 /* Like cli_request, but `out` may have any type, or be an error reply, which is not printed. */
 int cli_request_unchecked(struct cli *cli, const char *const *argv, size_t n, struct reply *out);
+/* Checks such a reply as cli_request does. */
+int cli_check(const char *command, enum reply_type type, struct reply *r);
 /* Sends one request on a new connection, and prints nothing. Returns 0 with a reply, which may be an error reply, or an
  * error of the client with REPLY_NULL. The caller frees it. */
 int cli_ask(const struct client_options *options, const char *const *argv, size_t n, struct reply *out, struct err *e);

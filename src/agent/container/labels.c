@@ -81,6 +81,14 @@ static int read_tags(struct labels *l, const char *key, const char *value, struc
     return 0;
 }
 
+static int read_id(struct labels *l, const char *key, const char *value, struct err *e)
+{
+    l->id = value;
+    if (instance_id_check(value, NULL) != 0)
+        return reject(key, value, "up to 63 letters, digits and inner hyphens", e);
+    return 0;
+}
+
 static int read_weight(struct labels *l, const char *key, const char *value, struct err *e)
 {
     l->weight = value;
@@ -128,9 +136,10 @@ static const struct label_row {
     const char *name; /* A name that ends with a dot is a prefix. */
     int (*read)(struct labels *l, const char *key, const char *value, struct err *e);
 } label_rows[] = {
-    {"service", read_service}, {"port", read_port},       {"port.", read_named_port}, {"tags", read_tags},
-    {"weight", read_weight},   {"network", read_network}, {"address", read_address},  {"check", read_check},
-    {"check.", read_check},    {"ignore", read_ignore},
+    {"service", read_service}, {"port", read_port},     {"port.", read_named_port},
+    {"tags", read_tags},       {"weight", read_weight}, {"network", read_network},
+    {"address", read_address}, {"check", read_check},   {"check.", read_check},
+    {"ignore", read_ignore},   {"id", read_id},
 };
 #define N_ROWS ARRAY_LEN(label_rows)
 
@@ -172,7 +181,7 @@ static void warn_unknown(const char *key, struct buf *warnings)
     if (nearest_best(&nearest) != NULL)
         buf_printf(warnings, "did you mean " PREFIX "%s?\n", nearest_best(&nearest));
     else
-        buf_puts(warnings, "the labels are service, port, tags, weight, network, address, check and ignore\n");
+        buf_puts(warnings, "the labels are service, id, port, tags, weight, network, address, check and ignore\n");
 }
 
 /* ── the labels of a container ── */

@@ -106,6 +106,7 @@ static int build_spec(const json_t *container, const struct labels *l, const str
 
     const struct spec_input input = {
         .id = id,
+        .stated_id = l->id,
         .address = ep->address,
         .port = port,
         .weight = l->weight,

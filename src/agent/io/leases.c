@@ -9,6 +9,7 @@
 
 #include "base/hash.h"
 #include "base/log.h"
+#include "base/must.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/xalloc.h"
@@ -34,6 +35,7 @@ struct agent_lease {
     uint64_t refusal_hash;              /* of the error that was last logged, or 0 after a success */
     bool is_suspect;                    /* An earlier agent has left it critical or drained. */
     bool is_announced;                  /* Its registration has been logged. */
+    bool owes_stated_id;                /* It was registered without it, for a server of 1.2. */
     bool has_unseen_crash;              /* It has crashed before its registration, which must be made up for. */
     bool has_result[LEASE_REPORTS_MAX]; /* for each check: the server may have a result, which a failure must replace */
     struct withholding withholding[LEASE_REPORTS_MAX]; /* for each check */
@@ -197,10 +199,21 @@ static void on_outcome(struct lease_client *c, struct lease *lease, enum lease_o
 
 /* ── requests ── */
 
+static void omit_stated_id(struct spec_input *in, const void *unused)
+{
+    in->stated_id = NULL;
+}
+
 static void encode_register(struct lease_client *c, struct lease *lease, struct buf *requests)
 {
-    const struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
-    spec_request_encode(requests, a->service, a->spec, NULL, lease->holder, false);
+    struct agent_lease *a = CONTAINER_OF(lease, struct agent_lease, lease);
+    struct instance_spec *older = NULL;
+    a->owes_stated_id =
+        attribute_count(a->spec, ATTRIBUTE_STATED_ID) > 0 && !client_may_use(&c->client, FEATURE_STATED_ID);
+    if (a->owes_stated_id)
+        must(xcheck_code(spec_edit(a->spec, omit_stated_id, NULL, &older, NULL)) == 0);
+    spec_request_encode(requests, a->service, older != NULL ? older : a->spec, NULL, lease->holder, false);
+    spec_unref(older);
 }
 
 /* Returns whether to omit a report because a server of 1.2 cannot take the 429 of a tag check. That server takes the
@@ -326,8 +339,10 @@ static int set_goals(struct lease_client *c, bool is_renewal, struct err *e)
             return rc;
     }
     l->probing_ms = 0;
-    MAP_FOR_EACH (struct agent_lease, a, &l->by_key, node)
+    MAP_FOR_EACH (struct agent_lease, a, &l->by_key, node) {
+        a->lease.has_new_spec |= a->owes_stated_id && client_may_use(&c->client, FEATURE_STATED_ID);
         a->lease.goal = a->item != NULL ? update_wanted(a) : goal_of_unwanted(l, a, is_renewal);
+    }
     return 0;
 }
 

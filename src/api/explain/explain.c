@@ -379,6 +379,9 @@ static void describe_match(struct explanation *x, const char *name)
     else if (has_only_expired_instances(x))
         add_sentence(x, "The service %s is down: no instance is registered, and %u expired or crashed.", name,
                      x->n_expired);
+    else if (x->match.is_id && x->n_registered > 1)
+        add_sentence(x, "%u instances of %s state the ID %s; its name ignores their health.", x->n_registered, name,
+                     label);
     else if (x->match.is_id)
         add_sentence(x, "This is the instance %s of %s; an instance name resolves regardless of its health.", label,
                      name);

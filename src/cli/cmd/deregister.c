@@ -63,7 +63,7 @@ int cli_cmd_deregister(struct cli *cli, struct args *a)
     if (!instance.has_id)
         return instance_fail_missing(cli, &instance);
     const char *const argv[] = {"DEREGISTER", instance.service, instance.id, "HOLD", hold};
-    status = cli_request(cli, argv, hold != NULL ? 5 : 3, REPLY_NUMBER, &r);
+    status = instance_request(cli, &instance, argv, hold != NULL ? 5 : 3, REPLY_NUMBER, &r);
     if (status != CLI_OK)
         return status;
     bool is_removed = r.number != 0;

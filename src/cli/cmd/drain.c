@@ -74,7 +74,7 @@ static int drain_instance(struct cli *cli, const struct args *a, bool is_off, st
     if (status != CLI_OK)
         return status;
     const char *const argv[] = {"DRAIN", instance.service, instance.id, "OFF"};
-    return cli_request(cli, argv, is_off ? 4 : 3, REPLY_NUMBER, out);
+    return instance_request(cli, &instance, argv, is_off ? 4 : 3, REPLY_NUMBER, out);
 }
 
 /* Starts or ends the drain of a host, and stores the server's number in `out`. Warns if that is 0, which means that the

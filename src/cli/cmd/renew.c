@@ -14,7 +14,7 @@ int cli_cmd_renew(struct cli *cli, struct args *a)
     if (status != CLI_OK)
         return status;
     const char *const argv[] = {"RENEW", instance.service, instance.id};
-    status = cli_request(cli, argv, 3, REPLY_NUMBER, &r);
+    status = instance_request(cli, &instance, argv, 3, REPLY_NUMBER, &r);
     if (status != CLI_OK)
         return status;
     if (cli->is_json)

@@ -46,7 +46,7 @@ int cli_cmd_report(struct cli *cli, struct args *a)
     size_t n = has_note ? 5 : 4;
     if (check != NULL)
         n = 7;
-    status = cli_request(cli, argv, n, REPLY_TEXT, &r);
+    status = instance_request(cli, &instance, argv, n, REPLY_TEXT, &r);
     if (status != CLI_OK)
         return status;
     printf(cli->is_json ? "{\"reported\":true}\n" : "reported\n");

@@ -98,7 +98,7 @@ int cli_cmd_set(struct cli *cli, struct args *a)
     if (is_reset)
         argv[n++] = "RESET";
     struct reply r;
-    status = cli_request(cli, argv, n, REPLY_NUMBER, &r);
+    status = instance_request(cli, &target, argv, n, REPLY_NUMBER, &r);
     if (status == CLI_OK)
         print_result(cli, target.service, is_reset, r.number);
     return status;

@@ -16,7 +16,8 @@
 
 /* An instance matches if it has the ID, or else the address and the port. An empty part of `endpoint` matches all. */
 struct instance_query {
-    const char *id; /* or NULL */
+    const char *id;    /* or NULL */
+    bool has_exact_id; /* An instance has `id` itself, so stated IDs do not count. */
     struct endpoint_operand endpoint;
     size_t n_matches;
     struct buf candidates;          /* one line for each of the first matches */
@@ -65,10 +66,21 @@ static bool has_port(const struct reply *instance, const char *text)
     return reply_field_number(instance, "port", -1) == port;
 }
 
-static bool matches(const struct instance_query *s, const struct reply *instance)
+/* The first exact ID discards the matches so far. */
+static bool match_id(struct instance_query *s, const struct reply *instance)
+{
+    if (!label_equal(reply_field_text(instance, "id", ""), s->id))
+        return !s->has_exact_id && label_equal(reply_field_text(instance, "stated_id", ""), s->id);
+    if (!s->has_exact_id)
+        s->n_matches = s->candidates.len = 0;
+    s->has_exact_id = true;
+    return true;
+}
+
+static bool matches(struct instance_query *s, const struct reply *instance)
 {
     if (s->id != NULL)
-        return label_equal(reply_field_text(instance, "id", ""), s->id);
+        return match_id(s, instance);
     if (s->endpoint.port[0] != '\0' && !has_port(instance, s->endpoint.port))
         return false;
     return s->endpoint.address[0] == '\0' || has_address(instance, s->endpoint.address);
@@ -256,4 +268,24 @@ int instance_find(struct cli *cli, char *const *operands, int n, struct instance
     if (status == CLI_OK && !out->has_id)
         return instance_fail_missing(cli, out);
     return status;
+}
+
+int instance_request(struct cli *cli, struct instance_operand *instance, const char *const *argv, size_t n,
+                     enum reply_type type, struct reply *out)
+{
+    int status = cli_request_unchecked(cli, argv, n, out);
+    if (status != CLI_OK)
+        return status;
+    struct instance_operand found = {.has_id = false};
+    struct instance_query s = {.id = instance->id, .match = &found};
+    bool may_be_unknown = reply_is_error(out, "NOLEASE") || (out->type == REPLY_NUMBER && out->number == 0);
+    if (may_be_unknown && instance_id_check(s.id, NULL) == 0)
+        status = search_unique(cli, &s, instance->service, s.id);
+    if (status == CLI_OK && (!found.has_id || s.has_exact_id))
+        return cli_check(argv[0], type, out);
+    reply_fini(out);
+    if (status != CLI_OK)
+        return status;
+    strcpy(instance->id, found.id);
+    return cli_request(cli, argv, n, type, out);
 }

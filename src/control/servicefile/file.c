@@ -141,6 +141,8 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
     int rc = definition_input(d, def, &in);
     if (rc != 0)
         return rc;
+    if (r->options->states_ids && in.stated_id == NULL)
+        in.stated_id = in.id;
     if (has_default_address && in.id == NULL && r->options->host_name != NULL)
         in.id = id_on_host(r->options->host_name, in.port, id);
     if (in.author == NULL)

@@ -44,6 +44,7 @@ struct service_file_options {
     bool rejects_hcl;       /* If false, a label that ends in .hcl only causes a warning, and the file is empty. */
     bool allows_overrides;  /* If false, the overrides of a backup only cause a warning. */
     bool allows_commands;   /* If false, a check with "args" is an error. */
+    bool states_ids;        /* An "id" also becomes STATED_ID, because the caller will change the ID. */
     bool is_restore;        /* If false, so do its tokens and shared settings. */
     bool keeps_parts;       /* for merge.h; if false, a check whose service is not in the file causes a warning */
     json_t *outside_checks; /* an array of further top-level checks, or NULL; requires warnings to be NULL */

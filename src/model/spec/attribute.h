@@ -76,7 +76,10 @@
         "the instance's node in Consul's API (default: set by the agent)", \
         .type = ATTR_STRING, .validate = node_name_check) \
     ONE(HOST_ADDRESS, host_address, "HOST_ADDRESS address", "host-address", "ADDRESS", \
-        "the address of that node (default: the instance's)", .type = ATTR_STRING, .max = HOST_NAME_LEN_MAX)
+        "the address of that node (default: the instance's)", .type = ATTR_STRING, .max = HOST_NAME_LEN_MAX) \
+    ONE(STATED_ID, stated_id, "STATED_ID id", "stated-id", "ID", \
+        "a second ID for DNS, which instances can share (default: set by the agent)", \
+        .type = ATTR_STRING, .validate = instance_id_check, .is_folded = true)
 
 /* Attributes that only the server sets. They are stored, but no interface accepts them. */
 #define INTERNAL_ATTRIBUTES(ONE) \

@@ -22,6 +22,8 @@
 enum feature {
     /* Stored evidence, the findings `unsteady` and `error`, and REPORT with both WARNING and FAILING. */
     FEATURE_EVIDENCE = FEATURE_LEVEL_2_0,
+    /* The attribute STATED_ID. */
+    FEATURE_STATED_ID = FEATURE_LEVEL_2_0,
     /* MACHINE in HEARTBEAT and HOST, and in a stored drain. */
     FEATURE_MACHINE = FEATURE_LEVEL_2_0,
     /* The meaning of CHECK_UNREADY, which 1.2 takes for any other check of an agent. */

@@ -200,13 +200,15 @@ static void fill_service(struct rrset_builder *b, const struct selection *sel, b
 /* ── other names ── */
 
 /* Fills the template source for peers.NAME, which has all members whatever their health and region. It therefore has
- * nothing to balance, explain or fail over. */
+ * nothing to balance, explain or fail over. A stated ID that instances share is similar. */
 static void fill_peers(struct rrset_builder *b, const struct answer_node *node, bool is_tcp,
                        struct records_extent *extent)
 {
     const struct member_list *list = b->view.list;
     if (is_member_type(b->type)) {
-        const struct member_filter filter = {.members = EVERY_MEMBER, .families = families_of(b->type)};
+        struct member_filter filter = {.members = EVERY_MEMBER, .families = families_of(b->type)};
+        if (b->name->kind == NAME_STATED_ID)
+            filter.members = member_list_heard(list);
         b->policy = choose_policy(b, node, filter);
         (void)add_sampled_set(b, filter, is_tcp, extent);
     }

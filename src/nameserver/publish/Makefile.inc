@@ -20,6 +20,7 @@ libpublish_a_SOURCES = \
 	src/nameserver/publish/serial.c \
 	src/nameserver/publish/service.c \
 	src/nameserver/publish/spillover.c \
+	src/nameserver/publish/stated.c \
 	src/nameserver/publish/static.c \
 	src/nameserver/publish/static_text.c \
 	src/nameserver/publish/virtual.c \

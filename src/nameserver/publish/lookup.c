@@ -46,7 +46,7 @@ struct name_parts {
     const char *service; /* NULL if the name has no form that a registration produces. */
     const char *label;   /* A tag, an ID or _PORT._tcp. NULL for the service itself. */
     bool is_peers;
-    bool may_be_port; /* The label stands where that of a named port does. */
+    bool may_be_port; /* The label stands where that of a named port or a stated ID does. */
 };
 
 /* Removes the label from the start of NAME or TAG.NAME. Returns false if the text has another form. */
@@ -116,7 +116,8 @@ static struct pub_name *find_parts(const struct publisher *p, struct name_parts 
         if (port != NULL || parts.is_peers)
             return port;
     }
-    return pub_name_find(p, head, NAME_LABEL, parts.label);
+    struct pub_name *stated = parts.may_be_port ? pub_stated_find(p, head, parts.label) : NULL;
+    return stated != NULL ? stated : pub_name_find(p, head, NAME_LABEL, parts.label);
 }
 
 struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_domain *d, const struct dns_name *name)
@@ -169,6 +170,7 @@ static void lookup_service(const struct publisher *p, struct name_parts parts, s
             return;
         if (parts.label != NULL)
             out->label = n->shared.label;
+        out->is_id = n->shared.kind == NAME_STATED_ID;
         out->at.list = pub_latest_list(n);
     }
     out->service = s;
@@ -269,7 +271,7 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
     lookup_service(p, split_text(text), out);
     if (is_static || is_srv_name || out->is_all)
         return 0;
-    if (!out->is_peers && out->at.list != NULL)
+    if (!out->is_peers && !out->is_id && out->at.list != NULL)
         out->is_balanced = is_balanced(out->service, out->at.list);
     return 0;
 }
@@ -287,6 +289,11 @@ void publish_lookup_drop_service(struct publish_lookup *lookup)
 
 const struct instance *publish_lookup_next(struct publish_lookup *lookup)
 {
+    if (lookup->is_id && lookup->at.list != NULL) {
+        const struct member_filter heard = {.members = member_list_heard(lookup->at.list)};
+        member_slot slot = member_next(&lookup->at, heard);
+        return slot != 0 ? slot_member(slot)->instance : NULL;
+    }
     const struct instance *only = lookup->only;
     if (only == NULL)
         return member_next_instance(&lookup->at);

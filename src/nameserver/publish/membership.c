@@ -109,7 +109,7 @@ enum served_reason publish_lookup_reason(const struct publisher *p, const struct
                                          const struct instance *i)
 {
     const struct served_name rules = {.is_hidden = name->is_static, .ignores_health = name->is_id || name->is_peers};
-    return judge(p, i, name->at.list, rules, name->is_all || name->is_peers).reason;
+    return judge(p, i, name->is_id ? NULL : name->at.list, rules, name->is_all || name->is_peers).reason;
 }
 
 struct publish_membership publish_tagged(const struct publisher *p, const struct instance *i, const char *tag)

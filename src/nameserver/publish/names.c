@@ -1,4 +1,4 @@
-/* Tracks and publishes the names that have member lists: one per service, tag and named port.
+/* Tracks and publishes the names that have member lists: one per service, tag, named port and stated ID.
  *
  * Publishing a name completes its draft with the service's policy and swaps it in. Table nodes are touched only if the
  * name appears, disappears or changes its aliases. */
@@ -67,16 +67,24 @@ struct pub_name *pub_name_find(const struct publisher *p, const struct pub_name 
     return NULL;
 }
 
-/* Has the tag published again that loses its DNS name to `n`, if that is a named port which appears or disappears. */
-static void mark_tag_of_port(struct publisher *p, struct pub_name *n)
+void pub_label_mark_dirty(struct publisher *p, const struct pub_name *head, enum member_name_kind kind,
+                          const char *label)
 {
+    struct pub_name *n = pub_name_find(p, head, kind, label);
+    if (n != NULL)
+        pub_name_mark_dirty(p, n);
+}
+
+/* Queues the name that yields to `n`, which appears or disappears: a stated ID to a tag, and a tag to a named port. */
+static void mark_outranked(struct publisher *p, struct pub_name *n)
+{
+    if (n->shared.kind == NAME_LABEL || n->shared.kind == NAME_CHECK_TAG)
+        pub_label_mark_dirty(p, pub_head(n), NAME_STATED_ID, n->shared.label);
     if (!name_is_port(&n->shared))
         return;
     char label[DNS_NAME_MAX];
     snprintf(label, sizeof(label), "_%s.%s", n->shared.label, n->shared.kind == NAME_UDP_PORT ? "_udp" : "_tcp");
-    struct pub_name *tag = pub_name_find(p, pub_head(n), NAME_LABEL, label);
-    if (tag != NULL)
-        pub_name_mark_dirty(p, tag);
+    pub_label_mark_dirty(p, pub_head(n), NAME_LABEL, label);
 }
 
 struct pub_name *pub_name_find_or_create(struct publisher *p, struct pub_name *head, enum member_name_kind kind,
@@ -102,7 +110,7 @@ struct pub_name *pub_name_find_or_create(struct publisher *p, struct pub_name *h
     }
     map_insert(&p->names, &n->node, name_hash(p, head, kind, label));
     pub_name_mark_dirty(p, n);
-    mark_tag_of_port(p, n);
+    mark_outranked(p, n);
     return n;
 }
 
@@ -147,7 +155,7 @@ void pub_name_retire(struct publisher *p, struct pub_name *n)
     map_remove(&p->names, &n->node);
     list_remove(&n->link);
     list_remove(&n->dirty);
-    mark_tag_of_port(p, n);
+    mark_outranked(p, n);
     if (n != head && head->service == NULL) /* The name of a removed service may be waiting for this one. */
         pub_name_mark_dirty(p, head);
     retire(&p->replaced, &n->retired);
@@ -179,15 +187,15 @@ static void set_policy(struct member_list *list, const struct service *s)
     list->served = pub_served_members(list, s);
 }
 
-/* Returns the member of the instance whose ID equals the label of a tag, or NULL. */
-static const struct member *namesake_of(const struct pub_name *n, const struct service *s)
+/* Returns member_list.namesake for the name's draft. */
+static struct member *namesake_of(const struct pub_name *n, const struct service *s)
 {
-    if (n->shared.kind != NAME_LABEL)
+    if (n->shared.kind != NAME_LABEL && n->shared.kind != NAME_STATED_ID)
         return NULL;
     const struct instance *namesake = registry_instance(s, n->shared.label);
-    if (namesake == NULL)
-        return NULL;
-    return namesake->publish;
+    if (namesake != NULL)
+        return namesake->publish;
+    return n->shared.kind == NAME_STATED_ID ? pub_stated_sole(n->draft) : NULL;
 }
 
 /* Copies the service's policy into the name's draft, and sets the instance whose ID takes over a tag, and whether an
@@ -228,8 +236,24 @@ static bool is_removed(const struct pub_name *n)
     return list == NULL || list->n == 0;
 }
 
-/* Swaps in the name's draft, and updates its nodes if its layout has changed. With `is_add_only`, no node is removed,
- * so the nodes must be installed again later. Returns 0 or ERR_NOMEM. */
+/* Updates the name's nodes if its layout has changed. With `is_add_only`, no node is removed, so the nodes must be
+ * installed again later. Returns 0 or ERR_NOMEM. */
+static int apply_layout(struct publisher *p, struct snapshot *snap, struct pub_name *n, unsigned layout,
+                        bool is_add_only)
+{
+    if (layout == n->layout)
+        return 0;
+    n->layout = (uint8_t)layout;
+    if (is_add_only)
+        layout |= LAYOUT_ADD_ONLY;
+    int rc = pub_name_install(p, snap, n, layout);
+    answer_db_advance_version(p->db);
+    if (rc != 0 || is_add_only)
+        n->layout &= (uint8_t)~LAYOUT_KNOWN;
+    return rc;
+}
+
+/* Swaps in the name's draft, and applies its layout. */
 static int publish_existing(struct publisher *p, struct snapshot *snap, struct pub_name *n, bool is_add_only)
 {
     int rc = pub_name_open_draft(p, n);
@@ -238,20 +262,18 @@ static int publish_existing(struct publisher *p, struct snapshot *snap, struct p
     rc = pub_regions_plan(p, n);
     if (rc != 0)
         return rc;
+    struct member *previous = n->draft->namesake;
     unsigned layout = complete_draft(n, pub_head(n)->service);
     if (pub_port_of_tag(p, pub_head(n), n->shared.label) != NULL)
         layout |= LAYOUT_PORT;
+    bool is_stated = n->shared.kind == NAME_STATED_ID;
+    if (is_stated && pub_stated_find(p, pub_head(n), n->shared.label) == NULL)
+        layout &= ~(unsigned)LAYOUT_EXISTS;
     swap_list(p, n, n->draft);
     n->draft = NULL;
-    if (layout == n->layout)
-        return 0;
-    n->layout = (uint8_t)layout;
-    if (is_add_only)
-        layout |= LAYOUT_ADD_ONLY;
-    rc = pub_name_install(p, snap, n, layout);
-    answer_db_advance_version(p->db);
-    if (rc != 0 || is_add_only)
-        n->layout &= (uint8_t)~LAYOUT_KNOWN;
+    rc = apply_layout(p, snap, n, layout, is_add_only);
+    if (is_stated)
+        pub_stated_retarget(p, snap, n, previous);
     return rc;
 }
 

@@ -218,7 +218,12 @@ static bool set_filters(const struct publisher *p, const struct pick_request *rq
     char label[TAG_MAX + 1];
     if (strlen(rq->tag) >= sizeof(label))
         return false;
-    c->name = pub_name_find(p, c->name, NAME_LABEL, tag_fold(rq->tag, label));
+    const struct pub_name *stated = pub_stated_find(p, c->name, tag_fold(rq->tag, label));
+    const struct member *sole = stated != NULL ? pub_stated_sole(pub_latest_list(stated)) : NULL;
+    if (sole != NULL)
+        c->only = sole->instance;
+    else
+        c->name = pub_name_find(p, c->name, NAME_LABEL, label);
     return c->name != NULL;
 }
 

@@ -142,6 +142,9 @@ struct pub_name *pub_service_ensure_name(struct publisher *p, struct service *s)
 /* Queues a name for the next flush, unless it is already queued for it. It leaves the background queue if it is
  * there. */
 void pub_name_mark_dirty(struct publisher *p, struct pub_name *n);
+/* The same for the name that pub_name_find returns, if any. */
+void pub_label_mark_dirty(struct publisher *p, const struct pub_name *head, enum member_name_kind kind,
+                          const char *label);
 /* Queues the name of a service, `head`, and those of its tags and named ports for the next flush. */
 void pub_service_mark_dirty(struct publisher *p, struct pub_name *head);
 /* Queues a name to be published in the background, over the next flushes, unless it is already queued. */
@@ -172,10 +175,22 @@ void pub_instance_renewed(struct publisher *p, const struct instance *i);
 int pub_sync(struct publisher *p) MUST_CHECK;
 /* Queues a member to be freed with `batch`, which also releases its references. */
 void pub_member_retire(struct retire_batch *batch, struct member *m);
+/* Queues all names that serve the member for the next flush. */
+void pub_member_mark_dirty(struct publisher *p, const struct member *m);
 typedef int pub_name_fn(struct publisher *p, struct pub_name *n, member_slot slot);
 /* Calls `each` for the names that list the member, until it returns an error. Missing names are created if
  * `may_create` is set, which can cause ERR_NOMEM, and are skipped otherwise. */
 int pub_member_names(struct publisher *p, member_slot slot, bool may_create, pub_name_fn *each) MUST_CHECK;
+
+/* stated.c: converts the slot of a current member for the list of its stated ID. */
+member_slot pub_stated_slot(member_slot slot);
+/* Returns the name of a stated ID, or NULL if there is none, or the label is a tag or one that a check can give. */
+struct pub_name *pub_stated_find(const struct publisher *p, const struct pub_name *head, const char *label);
+/* Returns the only member that such a name has, or NULL. `list` may be NULL. */
+struct member *pub_stated_sole(const struct member_list *list);
+/* Updates the SRV targets after such a name has been published. `previous` was its namesake before, or NULL. */
+void pub_stated_retarget(struct publisher *p, const struct snapshot *snap, const struct pub_name *n,
+                         struct member *previous);
 
 /* membership.c: returns the members that the responses of one of the service's names include. */
 struct member_selection pub_served_members(const struct member_list *list, const struct service *s);
@@ -185,6 +200,8 @@ struct served_name pub_served_name(const struct member_list *list, const struct 
 /* service.c: creates and removes nodes in every domain of the snapshot, so that the name has those that an enum
  * pub_layout requires. Returns 0 or ERR_NOMEM; removal alone cannot fail. */
 int pub_name_install(struct publisher *p, struct snapshot *snap, struct pub_name *n, unsigned layout) MUST_CHECK;
+/* Returns true if a static name shadows LABEL.SERVICE in any domain. */
+bool pub_label_is_static(const struct publisher *p, const struct snapshot *snap, const struct pub_name *n);
 
 /* lookup.c: returns the service, tag or named port that a lower-case name in domain `d` refers to, or NULL. */
 struct pub_name *pub_name_at(const struct publisher *p, const struct snapshot_domain *d, const struct dns_name *name);

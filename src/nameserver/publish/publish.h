@@ -142,7 +142,7 @@ struct publish_lookup {
     size_t n_at_address;
     const struct service *service;    /* NULL if the name belongs to no service; it may still be a static name. */
     const char *label;                /* The tag, instance id or port name that selects instances, or "". */
-    bool is_id;                       /* The name is that of one instance, which is returned whatever its state. */
+    bool is_id;                       /* The name is an exact or stated ID, which resolves whatever the health. */
     bool is_peers;                    /* The name returns all its instances, whatever their state. */
     bool is_all;                      /* The name starts with "all.", so it includes standby instances. */
     bool is_balanced;                 /* Load balancing may omit addresses from its responses, in some region. */

@@ -159,6 +159,8 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
     bool needs_node = p->nodes != NULL && in->node == NULL;
     if (in->node != NULL && in->node[0] == '\0')
         in->node = NULL;
+    if (in->stated_id != NULL && !nodes_may_use(p->nodes, FEATURE_STATED_ID))
+        in->stated_id = NULL;
     int rc = spec_new(in, &spec_default_limits, out, e);
     if (rc != 0)
         return rc;

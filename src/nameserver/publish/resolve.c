@@ -174,6 +174,7 @@ static bool search_instance(struct search *s, const struct instance *i)
 /* Which of a name's instances its responses have. */
 struct instance_filter {
     struct served_name name;
+    struct member_selection candidates;
     uint8_t extra_states; /* The member_flag states that count even if the instance is not served. */
     bool has_standby;
 };
@@ -192,7 +193,7 @@ static bool is_in_service(member_slot slot, struct served_name name)
 
 static bool search_list(struct search *s, const struct member_list *list, struct instance_filter filter)
 {
-    const struct member_filter every = {.members = EVERY_MEMBER};
+    const struct member_filter every = {.members = filter.candidates};
     struct member_cursor at = {.list = list};
     bool has_address = false;
     uint16_t active_priority = 0;
@@ -232,6 +233,7 @@ static bool search_members(struct search *s, const struct answer_node *node)
 
     struct instance_filter filter = {
         .name = pub_served_name(list, service),
+        .candidates = name->kind == NAME_STATED_ID ? member_list_heard(list) : EVERY_MEMBER,
         .extra_states = node_has_role(node, NODE_PEERS) ? MEMBER_ANY_STATE : 0,
         .has_standby = node_has_role(node, NODE_COMPLETE) || !policy_omits_standby(service_answer_mode(service)),
     };

@@ -148,10 +148,25 @@ static void plan_nodes(const struct pub_name *n, const struct snapshot_domain *d
         plan_service(n->shared.label, &d->apex, has_aliases, plans);
     else if (n->shared.kind == NAME_LABEL)
         plan_tag(&n->shared, &d->apex, has_aliases && !is_id_of_instance, plans);
-    else
+    else if (n->shared.kind == NAME_STATED_ID)
+        plan_node(&plans[PLAN_NAME], &d->apex, NODE_COMPLETE | NODE_PEERS, true,
+                  LABELS(n->shared.service->label, n->shared.label));
+    else if (name_is_port(&n->shared))
         plan_port(&n->shared, &d->apex, has_aliases, plans);
     if ((layout & LAYOUT_PORT) != 0)
         plans[PLAN_NAME].is_needed = false;
+}
+
+bool pub_label_is_static(const struct publisher *p, const struct snapshot *snap, const struct pub_name *n)
+{
+    for (size_t d = 0; d < snap->n_domains; d++) {
+        struct dns_name name;
+        bool is_valid =
+            name_of_labels(&name, &snap->domains[d].apex, LABELS(n->shared.service->label, n->shared.label));
+        if (is_valid && snapshot_has_static(p->db, snap, &name, false))
+            return true;
+    }
+    return false;
 }
 
 /* ── publishing nodes ── */

@@ -111,6 +111,7 @@ void dns_fixture_add(struct dns_fixture *s, const char *service, const struct te
                             .n_checks = i->check != NULL,
                             .region = i->region,
                             .author = i->author,
+                            .stated_id = i->stated_id,
                             .region_addresses = i->region_addresses};
     while (in.n_region_addresses < 4 && i->region_addresses[in.n_region_addresses].region != NULL)
         in.n_region_addresses++;

@@ -45,6 +45,7 @@ struct test_instance {
     struct port_input ports[8];
     const char *check; /* Optional TTL health check; the initial state is then `starting`. */
     const char *region, *author;
+    const char *stated_id;
     struct region_input region_addresses[4]; /* Per-region addresses (the ADDR option of REGISTER). */
 };
 

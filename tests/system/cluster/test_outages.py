@@ -131,7 +131,7 @@ def random_options(rng):
                ("CHECK", 'https://u:p@127.0.0.1:9/ interval=1h header="X-Key: a b" body=secret remove=9h'),
                ("AUTHOR", rng.choice(["local:app", "remote:app"])), ("CLIENT", "10.0.0.9"), ("RENEW_TIMEOUT", "3600"),
                ("SOURCE", "file web.json on app1"), ("HOLDER", "h1"), ("HOST_NAME", "app1"),
-               ("HOST_ADDRESS", "10.0.0.8"),
+               ("HOST_ADDRESS", "10.0.0.8"), ("STATED_ID", "m1"),
                ("NODE", rng.choice(["n0", "n1", "gone"]), *rng.choice([(), ("BOUND",), ("BOUND", "OWN_ADDRESS")]))]
     if ("AUTHOR", "remote:app") in options:  # A remote client may not probe loopback.
         options = [option for option in options if "127.0.0.1" not in str(option)]

@@ -245,6 +245,23 @@ def test_nodes_are_upgraded_one_at_a_time(cluster, server, programs):
     wait_until(lambda: feature_level(a) == feature_level(b) == own_level)
 
 
+@pytest.mark.parametrize("release", ["old", "new"])
+def test_stated_id_becomes_a_name_with_the_last_upgrade(mixed, start_agent, programs, tmp_path, release):
+    nodes = list(mixed.values())
+    (tmp_path / "services.d").mkdir(mode=0o755)
+    (tmp_path / "services.d/db.json").write_text(
+        json.dumps({"service": {"name": "db", "id": "m1", "address": STEADY, "port": 80}}))
+    start_agent(mixed[release])
+    mixed["new"].call("REGISTER", "db", CHANGING, 80, "STATED_ID", "m2")
+    wait_served(nodes, "db", STEADY, CHANGING)
+    old, new = (sorted(s.query_records(s.name("db"), "SRV")) for s in nodes)
+    assert old == new
+    assert_nothing_was_rejected(nodes)
+    mixed["old"].use_programs(programs["new"])
+    mixed["old"].restart()
+    wait_until(lambda: all(s.query_records(s.name("m1", "db"), "A") == [STEADY] for s in nodes))
+
+
 def test_nodes_agree_on_503_and_429_before_and_after_the_last_upgrade(mixed, start_agent, programs, server, tmp_path):
     nodes = [mixed["old"], mixed["new"]]
 

@@ -53,6 +53,7 @@ uint64_t storage_of_instance(const struct instance_spec *spec)
     uint64_t bytes = INSTANCE_BYTES;
     if (spec->has_host)
         bytes += HOST_BYTES;
+    bytes += NAME_BYTES * attribute_count(spec, ATTRIBUTE_STATED_ID); /* Most have that name to themselves. */
     ATTRIBUTE_FOREACH (id) {
         size_t n = attribute_count(spec, id);
         for (size_t i = 0; i < n; i++) {

@@ -15,7 +15,7 @@ SAMPLES = {"ID": ["a"], "TTL": ["2h"], "WEIGHT": ["3"], "PRIORITY": ["2"], "TAG"
            "CHECK": ["ttl 15s"], "AUTHOR": ["remote:app"], "REGION": ["eu"], "ADDR": ["us", "203.0.113.7"],
            "NODE": ["n0"], "BOUND": [], "CLIENT": ["10.0.0.9"], "RENEW_TIMEOUT": ["20"], "OWN_ADDRESS": [],
            "SOURCE": ['container "a\\b" <é> on app1'], "HOLDER": ["h1"], "HOST_NAME": ["app1"],
-           "HOST_ADDRESS": ["10.0.0.8"]}
+           "HOST_ADDRESS": ["10.0.0.8"], "STATED_ID": ["m1"]}
 VOLATILE = ("remaining_ms", "registered_ms", "revision", "state", "served", "reason", "reason_text", "address_lost",
             "cause")
 

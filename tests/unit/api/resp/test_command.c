@@ -124,7 +124,7 @@ static void register_accepts_every_option(void **state)
                  "PORT http 80 PORT stats 9/udp CHECK \"ttl 15s\"\n",
                  "*3\r\n$1\r\na\r\n:300\r\n");
     expect("LIST web\n",
-           "*1\r\n*78\r\n$2\r\nid\r\n$1\r\na\r\n$7\r\naddress\r\n$20\r\n10.0.0.5,2001:db8::1\r\n$4\r\nport\r\n"
+           "*1\r\n*80\r\n$2\r\nid\r\n$1\r\na\r\n$7\r\naddress\r\n$20\r\n10.0.0.5,2001:db8::1\r\n$4\r\nport\r\n"
            ":8080\r\n$5\r\nstate\r\n$8\r\nstarting\r\n$6\r\nserved\r\n:0\r\n$6\r\nreason\r\n$8\r\nstarting\r\n"
            "$11\r\nreason_text\r\n$30\r\nits checks have not passed yet\r\n$5\r\ngrade\r\n$4\r\ndown\r\n"
            "$10\r\nsrv_weight\r\n:3\r\n"
@@ -139,7 +139,7 @@ static void register_accepts_every_option(void **state)
            "$6\r\nauthor\r\n$-1\r\n$6\r\nregion\r\n$-1\r\n$16\r\nregion_addresses\r\n*0\r\n$4\r\nnode\r\n$-1\r\n"
            "$5\r\nbound\r\n:0\r\n$6\r\nclient\r\n$-1\r\n$13\r\nrenew_timeout\r\n$-1\r\n"
            "$11\r\nown_address\r\n:0\r\n$6\r\nsource\r\n$-1\r\n$6\r\nholder\r\n$-1\r\n"
-           "$9\r\nhost_name\r\n$-1\r\n$12\r\nhost_address\r\n$-1\r\n"
+           "$9\r\nhost_name\r\n$-1\r\n$12\r\nhost_address\r\n$-1\r\n$9\r\nstated_id\r\n$-1\r\n"
            "$6\r\nkeeper\r\n$-1\r\n$6\r\nsilent\r\n$-1\r\n$6\r\nchecks\r\n*1\r\n"
            "*10\r\n$5\r\ncheck\r\n$7\r\nttl 15s\r\n$4\r\nfrom\r\n$8\r\ninstance\r\n$6\r\nstatus\r\n$4\r\n"
            "none\r\n$8\r\nsince_ms\r\n:0\r\n$6\r\noutput\r\n$0\r\n\r\n");
@@ -153,7 +153,7 @@ static void regions_are_validated_and_listed(void **state)
     expect_start(
         "REGISTER web 10.0.0.5 80 ID a REGION EU_west-1a ADDR office 203.0.113.7 ADDR us 203.0.113.8,2001:db8::8\n",
         "*3\r\n");
-    expect_has("LIST web\n", "*1\r\n*76\r\n");
+    expect_has("LIST web\n", "*1\r\n*78\r\n");
     expect_has("LIST web\n", "$6\r\nregion\r\n$10\r\neu-west-1a\r\n"
                              "$16\r\nregion_addresses\r\n*4\r\n$6\r\noffice\r\n$11\r\n203.0.113.7\r\n"
                              "$2\r\nus\r\n$23\r\n203.0.113.8,2001:db8::8\r\n$4\r\nnode\r\n");
@@ -343,7 +343,7 @@ static void hello_chooses_the_protocol(void **state)
     expect_start("HELLO 3 SETNAME me\n", "%9\r\n$6\r\nserver\r\n");
     expect("CLIENT GETNAME\n", "$2\r\nme\r\n");
     expect_start("REGISTER web 10.0.0.5 80 ID a META k v\n", "*3");
-    expect_start("LIST web\n", "*1\r\n%38\r\n$2\r\nid\r\n");
+    expect_start("LIST web\n", "*1\r\n%39\r\n$2\r\nid\r\n");
     expect_has("LIST web\n", "$4\r\nmeta\r\n%1\r\n");
     expect_has("LIST web\n", "$6\r\nserved\r\n#t\r\n");
     expect_has("LIST web\n", "$8\r\ndraining\r\n#f\r\n");

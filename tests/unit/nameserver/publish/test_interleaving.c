@@ -34,17 +34,12 @@ static const struct {
     const char *name;
     uint16_t type;
 } queries[] = {
-    {"web.service.local", DNS_A},
-    {"all.web.service.local", DNS_A},
-    {"a.web.service.local", DNS_A},
-    {"blue.web.service.local", DNS_A},
-    {"all.blue.web.service.local", DNS_A},
-    {"v1.blue.web.service.local", DNS_A},
-    {"_web._tcp.service.local", DNS_SRV},
-    {"_web._blue.service.local", DNS_SRV},
-    {"_http._tcp.web.service.local", DNS_SRV},
-    {"alias.service.local", DNS_A},
-    {"web.corp.example", DNS_A},
+    {"web.service.local", DNS_A},          {"all.web.service.local", DNS_A},
+    {"a.web.service.local", DNS_A},        {"m.web.service.local", DNS_SRV},
+    {"blue.web.service.local", DNS_A},     {"all.blue.web.service.local", DNS_A},
+    {"v1.blue.web.service.local", DNS_A},  {"_web._tcp.service.local", DNS_SRV},
+    {"_web._blue.service.local", DNS_SRV}, {"_http._tcp.web.service.local", DNS_SRV},
+    {"alias.service.local", DNS_A},        {"web.corp.example", DNS_A},
     {"1.0.0.10.in-addr.arpa", DNS_PTR},
 };
 
@@ -122,6 +117,7 @@ static void change(char *text)
 {
     static const char *const ids[] = {"a", "b", "blue"}, *const tags[] = {"red", "blue", "a", "v1.blue"};
     static const char *const addresses[] = {"10.0.0.1", "10.0.0.2"}, *const regions[] = {NULL, "east", "west"};
+    static const char *const stated_ids[] = {NULL, "m", "b"};
     const char *id = PICK(ids);
     unsigned kind = rng_below(&rng, 16);
     if (kind < 5) {
@@ -129,6 +125,7 @@ static void change(char *text)
         i.priority = rng_below(&rng, 2);
         i.tags[0] = PICK(tags);
         i.region = PICK(regions);
+        i.stated_id = PICK(stated_ids);
         if (rng_below(&rng, 2) == 0)
             i.ports[0] = (struct port_input){"http", "8080"};
         sprintf(text, "register %s at %s, tag %s, port %d", id, i.address, i.tags[0], i.ports[0].name != NULL);
