@@ -18,6 +18,7 @@
 #include "base/minmax.h"
 #include "control/core/io/log.h"
 #include "control/core/io/probes.h"
+#include "model/registry/cluster/host.h"
 #include "nameserver/forward/io/module.h"
 #include "nameserver/forward/options.h"
 #include "nameserver/hostnames/io/cares.h"
@@ -259,6 +260,7 @@ static int make_core_parts(struct server *s, uint64_t revision)
         return rc;
     registry_set_quotas(s->registry, lookup_quota, s);
     registry_set_rights(s->registry, may_write, s);
+    registry_set_host(s->registry, s->id, NULL, now_ms);
     rc = publisher_new(s->answer_db, s->registry, &s->publisher);
     if (rc == 0)
         rc = health_new(s->limits.max_probes, random_u64(), now_ms, &s->health);

@@ -367,7 +367,9 @@ static void describe_match(struct explanation *x, const char *name)
     const char *label = x->match.label;
     const char *plural = x->n_registered == 1 ? "" : "s";
     const char *with = label[0] != '\0' ? " with " : "";
-    if (!x->match.is_local)
+    if (x->match.is_host)
+        add_sentence(x, "The name belongs to a host; it resolves regardless of health.");
+    else if (!x->match.is_local)
         add_sentence(x, "The name is outside this server's domains.");
     else if (is_unpublished(x) && strchr(name, '.') != NULL)
         add_sentence(x, "This name of the service %s is not published, because the service's name contains a dot.",

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "control/notify/tracker.h"
-#include "model/registry/host.h"
+#include "model/registry/host_name.h"
 
 #define HOST_SUBJECT_SIZE (sizeof(CONDITION_HOST) + KEEPER_MAX)
 #define OUTLIVED_US       (30 * UINT64_C(1000000)) /* No instance of a dead host stays healthy for this long. */
@@ -44,12 +44,18 @@ bool host_alert_is_gone(const struct alert_tracker *tracker, const struct alert 
     return host == NULL || host->n_instances == 0;
 }
 
+struct host_reason {
+    const struct registry *registry;
+    char text[ERR_TEXT_MAX];
+};
+
 /* Writes the reason of a host's alert. It names no service, because several teams may read it. An affected_fn that
  * stops at the first instance. */
-static bool describe(void *reason, const char *service, const struct instance_spec *spec)
+static bool describe(void *arg, const char *service, const struct instance_spec *spec)
 {
-    const char *name = attribute_text(spec, ATTRIBUTE_HOST_NAME);
-    snprintf(reason, ERR_TEXT_MAX, "its agent or a client has stopped renewing instances on %s",
+    struct host_reason *reason = arg;
+    const char *name = registry_host_name(reason->registry, spec);
+    snprintf(reason->text, sizeof(reason->text), "its agent or a client has stopped renewing instances on %s",
              name != NULL ? name : spec_keeper_host(spec));
     return true;
 }
@@ -93,7 +99,7 @@ static bool is_returning(const struct alert_tracker *tracker, const struct alert
 
 void alert_tracker_judge_host(struct alert_tracker *tracker, const char *address, uint64_t wall_us)
 {
-    char reason[ERR_TEXT_MAX];
+    struct host_reason reason = {.registry = tracker->registry};
     const struct client_host *host = registry_host(tracker->registry, address);
     struct alert *alert = find_host_alert(tracker, address);
     bool is_gone = host == NULL || host->n_instances == 0;
@@ -116,8 +122,8 @@ void alert_tracker_judge_host(struct alert_tracker *tracker, const char *address
     } else if (is_heard && !has_silent_instance(host, lacks_alert, &tracker->alerts)) {
         event.kind = ALERT_RESTORED;
         event.reason = "a client there is heard, and any instance that is still missing has its own alert";
-    } else if (has_silent_instance(host, describe, reason)) {
-        event.reason = reason;
+    } else if (has_silent_instance(host, describe, &reason)) {
+        event.reason = reason.text;
     }
     report(tracker, address, (struct alert_update){.event = event});
 }
@@ -153,7 +159,7 @@ static bool is_explained_by_host(const struct alert_tracker *tracker, const stru
 
 void host_alert_merge(struct alert_tracker *tracker, struct alert *alert, const struct alert_update *cause)
 {
-    char reason[ERR_TEXT_MAX];
+    struct host_reason reason = {.registry = tracker->registry};
     const struct instance_spec *spec = cause->spec != NULL ? cause->spec : alert->newest->spec;
     struct alert *host_alert = NULL;
     if (alert->host != NULL && is_returning(tracker, alert))
@@ -164,9 +170,9 @@ void host_alert_merge(struct alert_tracker *tracker, struct alert *alert, const 
             alert->host->has_lost_parts = false;
     }
     if (!alert->has_outlived_client && is_explained_by_host(tracker, alert, spec)) {
-        describe(reason, alert->newest->event.service, spec);
+        describe(&reason, alert->newest->event.service, spec);
         const struct alert_update update = {
-            .event = {.kind = ALERT_DEGRADED, .reason = reason, .wall_us = cause->event.wall_us},
+            .event = {.kind = ALERT_DEGRADED, .reason = reason.text, .wall_us = cause->event.wall_us},
             .skips_history = cause->skips_history};
         host_alert = report(tracker, spec_keeper_host(spec), update);
     }

@@ -38,6 +38,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/health/verdict.c \
 	src/model/registry/health/verdict.h \
 	src/model/registry/host.h \
+	src/model/registry/host_name.c \
+	src/model/registry/host_name.h \
 	src/model/registry/instance.h \
 	src/model/registry/kv.c \
 	src/model/registry/kv.h \

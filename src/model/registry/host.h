@@ -56,7 +56,9 @@ struct kept_instance { /* An instance with a RENEW_TIMEOUT has one even without 
     struct host_client *client; /* NULL if the instance has none, or memory ran out. */
     struct list in_client;
     struct last_heard heard;
-    void *watch; /* Private to control/health/suspicion.c, which clears it when the instance is removed. */
+    struct host_claim *claim; /* To the name of its host (host_name.h), or NULL. */
+    bool is_alive;            /* It counts in claim->n_alive. */
+    void *watch;              /* Private to control/health/suspicion.c, which clears it when the instance is removed. */
 };
 
 static inline struct host_client *instance_client(const struct instance *i) /* Returns NULL if it has none. */

@@ -40,6 +40,7 @@ int registry_new(const struct registry_options *o, const struct service_policy *
     r->key = key;
     list_init(&r->order);
     list_init(&r->cursors);
+    list_init(&r->hosts.changed_claims);
     list_init(&r->dead_entries);
     list_init(&r->dead_services);
     wheel_init(&r->wheel, now_ms);
@@ -76,6 +77,7 @@ void registry_free(struct registry *r)
         return;
     registry_free_dead(r);
     syncs_free(r);
+    host_claims_fini(r);
     hosts_fini(&r->hosts);
     settings_free(r);
     free_entries(r);

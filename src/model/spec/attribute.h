@@ -87,6 +87,8 @@
         .type = ATTR_STRING, .max = KEEPER_MAX, .is_internal = true) \
     ONE(SILENT, silent, "", "", NULL, "set while that client is silent: checked, probed (by TCP) or unprobed", \
         .type = ATTR_STRING, .max = sizeof(SILENT_UNPROBED), .is_internal = true) \
+    ONE(HOST_RANK, host_rank, "", "", NULL, "puts the host behind earlier ones with its HOST_NAME or HOST_ADDRESS", \
+        .type = ATTR_NUMBER, .max = INT32_MAX, .is_internal = true, .is_hidden = true) \
     ONE(CREDENTIAL, credential, "", "", NULL, "start of the hash of the secret that has registered the instance", \
         .type = ATTR_STRING, .max = CREDENTIAL_LEN, .is_internal = true, .is_hidden = true)
 

@@ -28,6 +28,8 @@ enum feature {
     FEATURE_MACHINE = FEATURE_LEVEL_2_0,
     /* The meaning of CHECK_UNREADY, which 1.2 takes for any other check of an agent. */
     FEATURE_UNREADY = FEATURE_LEVEL_2_0,
+    /* The attribute HOST_RANK, and the reverse names of hosts. */
+    FEATURE_HOST_NAMES = FEATURE_LEVEL_2_0,
 };
 
 #endif

@@ -80,13 +80,6 @@ struct sharing {
     int rc;
 };
 
-/* Makes the next flush install the name's nodes again. */
-static void queue_reinstall(struct publisher *p, struct pub_name *n)
-{
-    n->layout &= (uint8_t)~LAYOUT_KNOWN;
-    pub_name_mark_dirty(p, n);
-}
-
 /* Called for a static node. Makes the next flush install the nodes of the registered name with the same DNS name again,
  * if there is one, because a static name may shadow a registered name or lie below it. */
 static void mark_overlapped(void *arg, struct answer_node *node)
@@ -99,7 +92,7 @@ static void mark_overlapped(void *arg, struct answer_node *node)
             continue;
         struct pub_name *n = pub_name_at(s->p, d, &name);
         if (n != NULL)
-            queue_reinstall(s->p, n);
+            pub_name_reinstall(s->p, n);
     }
 }
 
@@ -126,7 +119,7 @@ static int share_nodes(struct publisher *p, const struct snapshot *old, struct s
             continue;
         MAP_FOR_EACH (struct pub_name, n, &p->names, node)
             if (name_is_port(&n->shared) && (n->layout & LAYOUT_DENIED) != 0) /* See needs_aliases. */
-                queue_reinstall(p, n);
+                pub_name_reinstall(p, n);
     }
     return s.rc;
 }

@@ -251,7 +251,9 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
     if (rc != 0)
         return rc;
     bool is_static = snapshot_has_static(p->db, snap, name, false);
-    if (!is_static)
+    const struct answer_node *node = snapshot_get(p->db, snap, name, 0);
+    out->is_host = node != NULL && node->is_published && node->is_host;
+    if (!is_static || out->is_host)
         lookup_reverse(p, name, out);
     const struct snapshot_domain *d = snapshot_domain_of(snap, name->wire, name->len);
     if (out->n_at_address > 0 || d == NULL)

@@ -25,6 +25,12 @@ void pub_name_defer(struct publisher *p, struct pub_name *n)
         list_push(&p->background, &n->dirty);
 }
 
+void pub_name_reinstall(struct publisher *p, struct pub_name *n)
+{
+    n->layout &= (uint8_t)~LAYOUT_KNOWN;
+    pub_name_mark_dirty(p, n);
+}
+
 void pub_service_mark_dirty(struct publisher *p, struct pub_name *head)
 {
     pub_name_mark_dirty(p, head);
@@ -107,6 +113,7 @@ struct pub_name *pub_name_find_or_create(struct publisher *p, struct pub_name *h
     if (head != NULL) {
         n->shared.service = &head->shared;
         list_push(&head->link, &n->link);
+        pub_nodes_note_label(p, head, label);
     }
     map_insert(&p->names, &n->node, name_hash(p, head, kind, label));
     pub_name_mark_dirty(p, n);
@@ -156,6 +163,7 @@ void pub_name_retire(struct publisher *p, struct pub_name *n)
     list_remove(&n->link);
     list_remove(&n->dirty);
     mark_outranked(p, n);
+    pub_nodes_note_label(p, head, n->shared.label);
     if (n != head && head->service == NULL) /* The name of a removed service may be waiting for this one. */
         pub_name_mark_dirty(p, head);
     retire(&p->replaced, &n->retired);

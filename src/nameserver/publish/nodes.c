@@ -1,16 +1,25 @@
-/* The DNS names of the cluster nodes. */
+/* The DNS names of the cluster nodes and of the named hosts, and the reverse names of the latter. They are static
+ * names, so a query needs no code of its own for them. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "nameserver/publish/private.h"
 
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
-bool pub_node_name(const struct node_info *node, const struct dns_name *apex, struct dns_name *out)
+#include "base/must.h"
+#include "dns/reverse.h"
+
+static bool is_node_domain(const struct dns_name *apex)
+{
+    return apex->len > 5 && memcmp(apex->wire, "\4node", 5) == 0;
+}
+
+bool pub_node_name(const char *node, const struct dns_name *apex, struct dns_name *out)
 {
     char text[NODE_NAME_MAX + sizeof(".node")];
-    bool is_node_domain = apex->len > 5 && memcmp(apex->wire, "\4node", 5) == 0;
-    snprintf(text, sizeof(text), "%s%s", node->name, is_node_domain ? "" : ".node");
+    snprintf(text, sizeof(text), "%s%s", node, is_node_domain(apex) ? "" : ".node");
     if (dns_name_parse(text, out, NULL) != 0)
         return false;
     /* The apex replaces the root label. It fits, because it has at most CONFIG_DOMAIN_MAX bytes. */
@@ -21,97 +30,173 @@ bool pub_node_name(const struct node_info *node, const struct dns_name *apex, st
     return true;
 }
 
-/* Builds a template with one A record, or one AAAA record if `a` is not IPv4. The caller owns it. Returns 0 or
- * ERR_NOMEM. */
-static int address_template(struct publisher *p, const struct address *a, uint32_t ttl_s,
-                            struct response_template **out)
+bool pub_reverse_name(const char *address, struct dns_name *out)
+{
+    char text[REVERSE_TEXT_MAX];
+    struct address a;
+    if (address_parse(address, &a, NULL) != 0 || a.host != NULL)
+        return false;
+    reverse_format(a.has_v4 ? a.v4 : a.v6, a.has_v4 ? sizeof(a.v4) : sizeof(a.v6), text);
+    return dns_name_parse(text, out, NULL) == 0;
+}
+
+struct host_record {
+    uint16_t type; /* 0 for no record. */
+    const uint8_t *rdata;
+    size_t len;
+};
+
+/* Publishes a static name with one record. The caller retires the template that it replaces. */
+static int publish_record(struct publisher *p, struct snapshot *snap, const struct dns_name *apex,
+                          const struct dns_name *name, struct host_record record)
 {
     template_source_reset(&p->source);
-    if (template_source_begin_set(&p->source, a->has_v4 ? DNS_A : DNS_AAAA, ttl_s) == NULL)
+    if (template_source_begin_set(&p->source, record.type, snap->domains[0].failover.ttl_s) == NULL) /* [dns] ttl */
         return ERR_NOMEM;
     struct template_rr *rr = template_source_begin_rr(&p->source);
-    if (a->has_v4)
-        buf_append(&p->source.bytes, a->v4, sizeof(a->v4));
-    else
-        buf_append(&p->source.bytes, a->v6, sizeof(a->v6));
+    buf_append(&p->source.bytes, record.rdata, record.len);
     template_source_end_rr(&p->source, rr);
-    return template_new(&p->source, out);
-}
-
-/* Reads the address to publish for a node. Returns false if it is not listed, or has a host name instead. */
-static bool address_of(const struct node_info *node, struct address *out)
-{
-    if (!node->is_listed)
-        return false;
-    if (address_parse(node->host, out, NULL) != 0)
-        return false;
-    return out->host == NULL;
-}
-
-/* Publishes the name of a cluster node as a static name with one address. The caller retires the template that it
- * replaces. Returns 0 or ERR_NOMEM. */
-static int publish_address(struct publisher *p, struct snapshot *snap, const struct snapshot_domain *d,
-                           const struct dns_name *name, const struct address *a)
-{
     struct node_state state = {.role = NODE_PLAIN};
-    int rc = address_template(p, a, d->failover.ttl_s, &state.tmpl); /* That TTL is [dns] ttl. */
-    if (rc != 0)
-        return rc;
     struct answer_node *n;
-    rc = snapshot_publish(p->db, snap, &d->apex, name, 0, &state, &n);
-    if (rc != 0) {
+    if (template_new(&p->source, &state.tmpl) != 0)
+        return ERR_NOMEM;
+    if (snapshot_publish(p->db, snap, apex, name, 0, &state, &n) != 0) {
         template_free(state.tmpl);
-        return rc;
+        return ERR_NOMEM;
     }
-    n->is_cluster_node = true;
+    n->is_host = true;
     return 0;
 }
 
-/* Adds, updates or removes the name of a cluster node in one domain. A name from a zone file takes precedence. Reverse
- * zones and invalid names are skipped. Returns 0 or ERR_NOMEM. */
-static int build_name(struct publisher *p, struct snapshot *snap, const struct snapshot_domain *d,
-                      const struct node_info *node)
+/* Adds, updates or removes a name, unless a zone file has it. Returns 0 or ERR_NOMEM. */
+static int set_record(struct publisher *p, struct snapshot *snap, const struct dns_name *apex,
+                      const struct dns_name *name, struct host_record record)
 {
-    if (d->is_reverse)
-        return 0;
-    struct dns_name name;
-    if (!pub_node_name(node, &d->apex, &name))
-        return 0;
-    if (snapshot_domain_of(snap, name.wire, name.len) != d)
-        return 0;
-    struct answer_node *n = snapshot_get(p->db, snap, &name, 0);
+    struct answer_node *n = snapshot_get(p->db, snap, name, 0);
     bool is_published = n != NULL && n->is_published;
-    if (is_published && !n->is_cluster_node)
+    if (is_published && !n->is_host)
         return 0;
-    struct response_template *old = NULL;
-    if (is_published)
-        old = atomic_load(&n->tmpl);
-
-    struct address a;
-    if (address_of(node, &a)) {
-        int rc = publish_address(p, snap, d, &name, &a);
-        if (rc != 0)
-            return rc;
-    } else if (is_published) {
-        snapshot_unpublish(p->db, snap, &d->apex, n);
-    }
+    struct response_template *old = is_published ? atomic_load(&n->tmpl) : NULL;
+    if (record.type != 0 && publish_record(p, snap, apex, name, record) != 0)
+        return ERR_NOMEM;
+    if (record.type == 0 && is_published)
+        snapshot_unpublish(p->db, snap, apex, n);
     if (old != NULL)
         retire(&p->db->batch, &old->retired);
+    p->visits++;
     return 0;
+}
+
+/* Returns true if the name of a host would hide one of a service. */
+static bool hides_service(const struct publisher *p, const struct snapshot *snap, const struct snapshot_domain *d,
+                          const char *host)
+{
+    if (is_node_domain(&d->apex)) /* Such a domain is for hosts, unless it is the site's main one. */
+        return d == lookup_target_domain(snap) && strstr(d->text, ".consul.") == NULL;
+    struct dns_name name;
+    if (label_is_reserved(host) || !pub_node_name(host, &d->apex, &name))
+        return true;
+    return pub_name_at(p, d, &name) != NULL || registry_find(p->registry, "node", host) != NULL;
+}
+
+/* Returns the address of the cluster node or else of the host that has a name in the domain, or "". */
+static const char *address_of(const struct publisher *p, const struct snapshot *snap, const struct snapshot_domain *d,
+                              const char *host)
+{
+    for (const struct node_info *node = p->nodes != NULL ? p->nodes->self : NULL; node != NULL; node = node->next)
+        if (node->is_listed && strcasecmp(node->name, host) == 0)
+            return node->host;
+    const struct host_claim *c = registry_named_host(p->registry, CLAIM_NAME, host);
+    return c != NULL && !hides_service(p, snap, d, host) ? c->parts[CLAIM_ADDRESS].text : "";
+}
+
+/* Updates the name of a cluster node or a host in each forward domain. Returns 0 or ERR_NOMEM. */
+static int build_name(struct publisher *p, struct snapshot *snap, const char *host)
+{
+    for (const struct snapshot_domain *d = snap->domains; d < snap->domains + snap->n_domains; d++) {
+        struct dns_name name;
+        if (d->is_reverse || !pub_node_name(host, &d->apex, &name) ||
+            snapshot_domain_of(snap, name.wire, name.len) != d)
+            continue;
+        struct address a;
+        struct host_record record = {0};
+        if (address_parse(address_of(p, snap, d, host), &a, NULL) == 0 && a.host == NULL)
+            record = a.has_v4 ? (struct host_record){DNS_A, a.v4, sizeof(a.v4)}
+                              : (struct host_record){DNS_AAAA, a.v6, sizeof(a.v6)};
+        if (set_record(p, snap, &d->apex, &name, record) != 0)
+            return ERR_NOMEM;
+        struct pub_name *shadowed = pub_name_at(p, d, &name);
+        if (shadowed != NULL)
+            pub_name_reinstall(p, shadowed);
+    }
+    return 0;
+}
+
+/* Finds the PTR target for an address. Returns false unless a host has the address, and its name resolves to it. */
+static bool find_target(const struct publisher *p, const struct snapshot *snap, const char *address,
+                        struct dns_name *out)
+{
+    const struct snapshot_domain *d = lookup_target_domain(snap);
+    const struct host_claim *c = registry_named_host(p->registry, CLAIM_ADDRESS, address);
+    if (d == NULL || c == NULL || !pub_node_name(c->parts[CLAIM_NAME].text, &d->apex, out))
+        return false;
+    const struct answer_node *n = snapshot_get(p->db, snap, out, 0);
+    return n != NULL && n->is_host && strcmp(address_of(p, snap, d, c->parts[CLAIM_NAME].text), address) == 0;
+}
+
+/* Updates the name and the reverse name that `c` claims, whichever host has them. Returns 0 or ERR_NOMEM. */
+static int build_claim(struct publisher *p, struct snapshot *snap, const struct host_claim *c)
+{
+    if (build_name(p, snap, c->parts[CLAIM_NAME].text) != 0)
+        return ERR_NOMEM;
+    struct dns_name name, target;
+    struct host_record record = {0};
+    if (registry_may_use(p->registry, FEATURE_HOST_NAMES) &&
+        find_target(p, snap, c->parts[CLAIM_ADDRESS].text, &target))
+        record = (struct host_record){DNS_PTR, target.wire, target.len};
+    must(pub_reverse_name(c->parts[CLAIM_ADDRESS].text, &name));
+    /* As its own apex, the name gets no parents, which would hide the wildcards of a reverse zone. */
+    return set_record(p, snap, &name, &name, record);
 }
 
 int pub_nodes_build(struct publisher *p, struct snapshot *snap)
 {
-    if (p->nodes == NULL)
-        return 0;
-    for (const struct node_info *node = p->nodes->self; node != NULL; node = node->next) {
-        for (size_t d = 0; d < snap->n_domains; d++) {
-            int rc = build_name(p, snap, &snap->domains[d], node);
-            if (rc != 0)
-                return rc;
-        }
+    for (const struct node_info *node = p->nodes != NULL ? p->nodes->self : NULL; node != NULL; node = node->next)
+        if (build_name(p, snap, node->name) != 0)
+            return ERR_NOMEM;
+    for (const struct host_claim *c = NULL; (c = registry_next_claim(p->registry, c)) != NULL;)
+        if (build_claim(p, snap, c) != 0)
+            return ERR_NOMEM;
+    return 0;
+}
+
+bool pub_nodes_are_outdated(const struct publisher *p)
+{
+    bool has_new_level = p->has_host_pointers != registry_may_use(p->registry, FEATURE_HOST_NAMES);
+    return publisher_snapshot(p) != NULL && (has_new_level || registry_changed_claim(p->registry) != NULL);
+}
+
+int pub_nodes_update(struct publisher *p)
+{
+    const struct host_claim *c = registry_changed_claim(p->registry);
+    p->serial.is_outdated = true;
+    p->zone_version++;
+    if (c != NULL) {
+        if (build_claim(p, publisher_snapshot(p), c) != 0)
+            return ERR_NOMEM;
+        registry_pop_changed_claim(p->registry);
+    } else {
+        if (pub_nodes_build(p, publisher_snapshot(p)) != 0)
+            return ERR_NOMEM;
+        p->has_host_pointers = registry_may_use(p->registry, FEATURE_HOST_NAMES);
     }
     return 0;
+}
+
+void pub_nodes_note_label(struct publisher *p, const struct pub_name *head, const char *label)
+{
+    if (strcmp(head->shared.label, "node") == 0)
+        registry_review_name(p->registry, label);
 }
 
 int publish_nodes(struct publisher *p, const struct node_list *nodes, const struct buf *own_addresses)

@@ -15,6 +15,7 @@
 #include "base/list.h"
 #include "base/map.h"
 #include "base/minmax.h"
+#include "model/registry/host_name.h"
 #include "nameserver/publish/publish.h"
 
 /* The properties of a name that determine its table nodes. */
@@ -71,7 +72,7 @@ struct pub_virtuals {               /* The virtual addresses. Both arrays are ow
 
 struct publisher {
     struct answer_db *db;
-    const struct registry *registry;
+    struct registry *registry;
     uint64_t key;
     const struct node_list *nodes; /* From publish_nodes, like own_addresses; NULL on a standalone server. */
     const struct buf *own_addresses;
@@ -95,6 +96,7 @@ struct publisher {
     uint64_t zone_version;         /* See publish_zone_version. */
     struct dns_name own_subdomain; /* From publish_options. */
     uint64_t visits;               /* See publish_visits. */
+    bool has_host_pointers;        /* The reverse names of hosts are published. */
     bool needs_sync;               /* Some service needs to be synchronised, or has no pub_name. */
     uint64_t now_ms;               /* Time of the latest flush (lease clock). */
     uint64_t retry_ms;             /* When to retry a failed flush, or 0 if the latest one succeeded. */
@@ -145,6 +147,8 @@ void pub_name_mark_dirty(struct publisher *p, struct pub_name *n);
 /* The same for the name that pub_name_find returns, if any. */
 void pub_label_mark_dirty(struct publisher *p, const struct pub_name *head, enum member_name_kind kind,
                           const char *label);
+/* Makes the next flush install the name's nodes again. */
+void pub_name_reinstall(struct publisher *p, struct pub_name *n);
 /* Queues the name of a service, `head`, and those of its tags and named ports for the next flush. */
 void pub_service_mark_dirty(struct publisher *p, struct pub_name *head);
 /* Queues a name to be published in the background, over the next flushes, unless it is already queued. */
@@ -256,8 +260,13 @@ void pub_spillover_report(struct publisher *p);
 /* Returns when the next spillover report is due (lease clock), or UINT64_MAX if none is pending. */
 uint64_t pub_spillover_next_ms(const struct publisher *p);
 
-/* nodes.c: adds, updates or removes the names of the cluster nodes. Returns 0 or ERR_NOMEM. */
+/* nodes.c: adds, updates or removes the names of all cluster nodes and hosts. Returns 0 or ERR_NOMEM. */
 int pub_nodes_build(struct publisher *p, struct snapshot *snap) MUST_CHECK;
+bool pub_nodes_are_outdated(const struct publisher *p);
+int pub_nodes_update(struct publisher *p) MUST_CHECK; /* Does one step of that work. Returns 0 or ERR_NOMEM. */
+/* Call it when a service gains or loses a normalised tag or ID, because the service `node` precedes the hosts. */
+void pub_nodes_note_label(struct publisher *p, const struct pub_name *head, const char *label);
+bool pub_reverse_name(const char *address, struct dns_name *out); /* Returns false unless it is an IP address. */
 
 /* virtual.c: copies the virtual addresses. Returns 0 or ERR_NOMEM. Call pub_virtuals_fini in either case. */
 int pub_virtuals_init(struct pub_virtuals *t, const struct publish_options *o) MUST_CHECK;
@@ -293,6 +302,6 @@ static inline uint32_t publish_ttl_floor_s(const struct publish_options *o)
 /* publish.c: publishes the dirty names. Returns 0 or ERR_NOMEM. */
 int pub_flush_names(struct publisher *p) MUST_CHECK;
 /* Builds NAME.node.DOMAIN, or NAME.DOMAIN in a domain such as node.consul. Returns false if the name is invalid. */
-bool pub_node_name(const struct node_info *node, const struct dns_name *apex, struct dns_name *out);
+bool pub_node_name(const char *node, const struct dns_name *apex, struct dns_name *out);
 
 #endif

@@ -15,7 +15,7 @@
 #define RETRY_MS          100
 #define BACKGROUND_VISITS 1024 /* Work per flush on the names that a reload has outdated: about a millisecond. */
 
-int publisher_new(struct answer_db *db, const struct registry *r, struct publisher **out)
+int publisher_new(struct answer_db *db, struct registry *r, struct publisher **out)
 {
     struct publisher *p = calloc(1, sizeof(*p));
     if (p == NULL)
@@ -159,7 +159,9 @@ int pub_flush_names(struct publisher *p)
         return rc;
     uint64_t background_visits = 0; /* Counted separately, so that they advance however many names are dirty. */
     for (;;) {
-        if (!list_is_empty(&p->dirty)) {
+        if (pub_nodes_are_outdated(p)) {
+            rc = pub_nodes_update(p);
+        } else if (!list_is_empty(&p->dirty)) {
             rc = publish_first(p, &p->dirty);
         } else if (!list_is_empty(&p->background) && background_visits < BACKGROUND_VISITS) {
             uint64_t before = p->visits;
@@ -183,7 +185,7 @@ bool publish_is_catching_up(const struct publisher *p)
 /* Returns true if a flush has work to do, including that in the background. */
 static bool has_dirty(const struct publisher *p)
 {
-    return p->needs_sync || !list_is_empty(&p->dirty) || publish_is_catching_up(p);
+    return p->needs_sync || !list_is_empty(&p->dirty) || publish_is_catching_up(p) || pub_nodes_are_outdated(p);
 }
 
 /* Frees the retired memory that no worker can still read. Returns true if work is pending but too much is still waiting

@@ -47,7 +47,7 @@ struct publish_options {
 };
 
 /* Creates a publisher, which borrows the database and the registry. Returns 0 or ERR_NOMEM. */
-int publisher_new(struct answer_db *db, const struct registry *r, struct publisher **out) MUST_CHECK;
+int publisher_new(struct answer_db *db, struct registry *r, struct publisher **out) MUST_CHECK;
 /* Frees the publisher. Call after the workers have stopped and before answer_db_free and registry_free. */
 void publisher_free(struct publisher *p);
 /* Applies domains, static records and options at startup or on reload, or changes nothing if it fails. Costs O(static
@@ -147,6 +147,7 @@ struct publish_lookup {
     bool is_all;                      /* The name starts with "all.", so it includes standby instances. */
     bool is_balanced;                 /* Load balancing may omit addresses from its responses, in some region. */
     bool is_local, is_static;         /* The name is in a local domain; static zone data defines it. */
+    bool is_host;                     /* The name or reverse name of a host, which counts as static. */
     bool is_service_static;           /* Static zone data defines SERVICE.DOMAIN or *.SERVICE.DOMAIN. */
     bool may_be_covered;              /* Its domain has wildcards, delegations or DNAME records. */
     char service_label[DNS_NAME_MAX]; /* The name's normalised service, registered or not, or "". */

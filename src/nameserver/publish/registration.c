@@ -1,11 +1,14 @@
 /* Builds the spec of a new registration, whichever interface it came through, and completes it with what only the
- * server knows: the node to which the instance belongs, and its default region. */
+ * server knows: the node to which the instance belongs, its default region, and the rank of its host. */
 #include "nameserver/publish/private.h"
 
+#include <stdio.h>
 #include <string.h>
 #include <strings.h>
 
 #include "model/registry/cluster/host.h"
+
+#define RANK_SIZE sizeof("4294967295")
 
 /* ── the node of an instance ── */
 
@@ -151,6 +154,44 @@ static const char *default_region(const struct publisher *p, const char *service
     return p->regions->list[p->regions->local - 1].name;
 }
 
+/* ── the host of an instance ── */
+
+/* Returns true if an instance at the HOST_ADDRESS of `d` comes from another host or, if that is unknown, author. */
+static bool is_host_address_used(const struct publisher *p, const struct instance_spec *d)
+{
+    struct dns_name name;
+    const struct member *found[REVERSE_MAX];
+    if (!pub_reverse_name(attribute_text(d, ATTRIBUTE_HOST_ADDRESS), &name))
+        return false;
+    size_t n = lookup_address(p->db, name.wire, name.len, found, REVERSE_MAX);
+    for (size_t k = 0; k < n; k++) {
+        const struct instance_spec *other = found[k]->spec;
+        bool is_own = spec_has_keeper(other) ? strcmp(spec_keeper_host(other), spec_keeper_host(d)) == 0
+                                             : spec_same_author(other, d);
+        if (!is_own)
+            return true;
+    }
+    return false;
+}
+
+/* Sets in->host_rank, which is written to `text`, or withdraws the claim. Returns true if it has changed `in`. */
+static bool rank_host(const struct publisher *p, const struct instance_spec *d, struct spec_input *in,
+                      char text[RANK_SIZE])
+{
+    uint32_t rank;
+    if (!spec_has_keeper(d) || attribute_count(d, ATTRIBUTE_HOST_ADDRESS) == 0)
+        return false;
+    if (!registry_admit_claim(p->registry, d, is_host_address_used(p, d), &rank)) {
+        in->host_address = NULL;
+        return true;
+    }
+    if (rank == 0 || !registry_may_use(p->registry, FEATURE_HOST_NAMES))
+        return false;
+    snprintf(text, RANK_SIZE, "%u", rank);
+    in->host_rank = text;
+    return true;
+}
+
 /* ── the spec ── */
 
 int publish_spec_new(const struct publisher *p, const char *service, struct spec_input *in, struct instance_spec **out,
@@ -176,8 +217,12 @@ int publish_spec_new(const struct publisher *p, const char *service, struct spec
         in->region = region;
         has_changed = true;
     }
+    char rank[RANK_SIZE];
+    has_changed |= rank_host(p, *out, in, rank);
     if (!has_changed)
         return 0;
     spec_unref(*out);
-    return spec_new(in, &spec_default_limits, out, e);
+    rc = spec_new(in, &spec_default_limits, out, e);
+    in->host_rank = NULL;
+    return rc;
 }

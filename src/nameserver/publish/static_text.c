@@ -17,11 +17,11 @@ static void write_record(const struct dns_name *owner, uint16_t type, uint32_t t
     buf_putc(out, '\n');
 }
 
-/* Writes the addresses of a name that the server has added, unless the zone file has taken its place. */
+/* Writes the records of a name that the server has added, unless the zone file has taken its place. */
 static void write_added(const struct publisher *p, const struct dns_name *name, struct buf *out)
 {
     const struct answer_node *node = snapshot_get(p->db, publisher_snapshot(p), name, 0);
-    if (node == NULL || !node->is_published || !(node->is_cluster_node || node->is_added))
+    if (node == NULL || !node->is_published || !(node->is_host || node->is_added))
         return;
     const struct response_template *tmpl = node_template(node);
     for (const struct template_set *set = tmpl->sets; set < tmpl->sets + tmpl->n_sets; set++) {
@@ -30,6 +30,20 @@ static void write_added(const struct publisher *p, const struct dns_name *name, 
             const struct zone_rdata rdata = {.len = wire_get16(rr + RR_LEN_AT), .wire = rr + RR_FIXED};
             write_record(name, set->type, set->ttl_s, rdata, out);
         }
+    }
+}
+
+/* Writes the names or the reverse names of the hosts. A cluster node's record may be repeated, which is harmless. */
+static void write_hosts(const struct publisher *p, const struct dns_name *apex, struct buf *out)
+{
+    for (const struct host_claim *c = NULL; (c = registry_next_claim(p->registry, c)) != NULL;) {
+        const char *host = c->parts[CLAIM_NAME].text;
+        if (registry_named_host(p->registry, CLAIM_NAME, host) != c)
+            continue;
+        struct dns_name name;
+        bool is_reverse = pub_reverse_name(c->parts[CLAIM_ADDRESS].text, &name) && dns_name_is_under(&name, apex);
+        if (is_reverse || pub_node_name(host, apex, &name))
+            write_added(p, &name, out);
     }
 }
 
@@ -77,8 +91,9 @@ int publish_static_text(const struct publisher *p, const struct dns_name *apex, 
     if (dns_name_prepend(&name, "ns", 2) == 0)
         write_added(p, &name, out);
     for (const struct node_info *node = p->nodes != NULL ? p->nodes->self : NULL; node != NULL; node = node->next)
-        if (pub_node_name(node, apex, &name))
+        if (pub_node_name(node->name, apex, &name))
             write_added(p, &name, out);
+    write_hosts(p, apex, out);
     write_virtual_names(p, d, out);
     return 0;
 }

@@ -164,3 +164,8 @@ class Hosts:
     def close(self):
         for namespace in (*self.hosts, self.hub):
             namespace.close()
+
+
+def named(name):
+    """Returns a wrapper command that runs a program with this host name."""
+    return ["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', name]

@@ -81,6 +81,21 @@ def assert_nothing_was_rejected(servers):
         assert "invalid_etcd_value" not in s.log() and "level=error" not in s.log()
 
 
+def test_reverse_names_of_hosts_wait_for_the_last_node(mixed, programs):
+    def reverse_names():
+        return {s.dns.dig("-x", "10.0.0.1", "+short").strip() for s in mixed.values()}
+
+    for holder, address in ("a", "10.0.0.1"), ("b", "10.0.0.2"):
+        mixed["new"].call("REGISTER", "web", address, 80, "ID", holder, "HOLDER", holder, "HOST_NAME", "app",
+                          "HOST_ADDRESS", address)
+    wait_served(mixed.values(), "web", "10.0.0.1", "10.0.0.2")
+    assert reverse_names() == {"a.web.service.local."}
+    assert_nothing_was_rejected(mixed.values())
+    mixed["old"].use_programs(programs["new"])
+    mixed["old"].restart()
+    wait_until(lambda: reverse_names() == {"app.node.service.local."})
+
+
 def follow_leases_and_reports(owner, other, service):
     both = [owner, other]
     owner.call("REGISTER", service, STEADY, 80)

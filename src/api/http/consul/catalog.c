@@ -134,7 +134,7 @@ static const struct instance *find_node_description(const struct http_call *call
     const struct instance *founder = http_ids_node_founder(s, node);
     const struct instance *guest = NULL;
     for (const struct instance *i = http_ids_node_instance(s, node); i != NULL; i = http_ids_node_next(s, i)) {
-        if (!http_is_allowed(call, RIGHT_READ, i->service->name))
+        if (!http_is_allowed(call, RIGHT_READ, i->service->name) || consul_is_on_reserved_node(s, i))
             continue;
         if (!http_is_node_guest(i, founder))
             return i;

@@ -605,7 +605,7 @@ const struct instance *http_ids_node_founder(const struct http_server *s, const 
 {
     const struct instance *founder = NULL;
     for (const struct instance *i = http_ids_node_instance(s, node); i != NULL; i = http_ids_node_next(s, i)) {
-        if (spec_meta(i->spec, META_NODE_GUEST) != NULL)
+        if (spec_meta(i->spec, META_NODE_GUEST) != NULL || consul_is_on_reserved_node(s, i))
             continue;
         if (consul_is_external(i)) /* It would have been marked if another token had been there first. */
             return i;

@@ -1,7 +1,7 @@
-/* There are no objects for hosts. An instance records where it came from, and the names are derived for each request,
+/* There are no objects for nodes. An instance records where it came from, and the names are derived for each request,
  * so a change of [http] agent_per_host or of the cluster's nodes rewrites nothing.
  *
- * Any client can forge X-Forwarded-For and HOST_NAME. They select among instances, and grant no permission. */
+ * Any client can forge X-Forwarded-For. It selects among instances, and grants no permission. */
 #include "api/http/consul/nodes.h"
 
 #include <inttypes.h>
@@ -12,6 +12,7 @@
 #include "base/hash.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
+#include "model/registry/host_name.h"
 #include "model/registry/override/override.h"
 
 #define V4_MAPPED_PREFIX "::ffff:" /* RFC 4291, section 2.5.5.2 */
@@ -196,13 +197,19 @@ const char *consul_node_name(const struct http_server *s, const struct instance 
     const char *external = spec_meta(i->spec, META_NODE);
     if (external != NULL)
         return external;
-    const char *claimed = attribute_text(i->spec, ATTRIBUTE_HOST_NAME);
-    if (claimed == NULL)
-        return s->has_agent_per_host ? consul_registrant_host(s, i) : server_of(s, i);
-    /* Only the connection shows whether a host is a server's, so no client can pose as one. */
-    if (consul_is_server(s, claimed) || host_is_loopback(claimed))
+    if (attribute_count(i->spec, ATTRIBUTE_HOST_NAME) == 0 && !s->has_agent_per_host)
+        return server_of(s, i);
+    const char *name = registry_host_name(s->deps->registry, i->spec);
+    /* Here a server also goes by its ID, and a host without a name by its address. Only the connection shows those. */
+    if (name == NULL || consul_is_server(s, name) || address_is_ip(name))
         return consul_registrant_host(s, i);
-    return claimed;
+    return name;
+}
+
+bool consul_is_on_reserved_node(const struct http_server *s, const struct instance *i)
+{
+    const char *node = spec_meta(i->spec, META_NODE);
+    return node != NULL && !i->spec->is_by_admin && registry_name_is_reserved(s->deps->registry, node, i->spec);
 }
 
 const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TEXT_MAX])

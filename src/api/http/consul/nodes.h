@@ -7,7 +7,7 @@
  *
  *     instance                         node                            agent with agent_per_host
  *     from catalog/register            the one that the request names  none
- *     from `rollcall agent`            its HOST_NAME                   the host from which it connects
+ *     from `rollcall agent`            registry_host_name              the host from which it connects
  *     from another Consul client       its agent                       the host of that client
  *     any other                        its server                      its server
  *
@@ -49,6 +49,8 @@ const char *consul_registrant_host(const struct http_server *s, const struct ins
 const char *consul_former_host(const struct http_server *s, struct instance_spec *spec);
 /* Returns the name of the instance's node. A NULL instance selects this server. */
 const char *consul_node_name(const struct http_server *s, const struct instance *i);
+/* Returns true if catalog/register has put the instance on a host that another token was invited as. */
+bool consul_is_on_reserved_node(const struct http_server *s, const struct instance *i);
 /* Returns the address that the instance records for its node. It may be written to `buffer`. */
 const char *consul_node_address(const struct instance *i, char buffer[ADDRESS_TEXT_MAX]);
 /* Returns true if the instance was registered at this server, and is not external. */

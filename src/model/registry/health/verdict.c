@@ -16,9 +16,14 @@ void registry_set_nodes(struct registry *r, const struct node_list *nodes)
     r->nodes = nodes;
 }
 
+bool registry_may_use(const struct registry *r, enum feature feature)
+{
+    return nodes_may_use(r->nodes, feature);
+}
+
 static bool may_record_evidence(const struct instance *i)
 {
-    return nodes_may_use(const_service_entry_of(i->service)->registry->nodes, FEATURE_EVIDENCE);
+    return registry_may_use(const_service_entry_of(i->service)->registry, FEATURE_EVIDENCE);
 }
 
 /* All nodes must make the same choice, so the rule of 1.2 applies while one of them has that release. */

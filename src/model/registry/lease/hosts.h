@@ -2,11 +2,13 @@
 #ifndef MODEL_REGISTRY_LEASE_HOSTS_H
 #define MODEL_REGISTRY_LEASE_HOSTS_H
 
-#include "model/registry/host.h"
+#include "model/registry/host_name.h"
 
-/* Start with zeros. */
+/* Start with zeros, and initialize changed_claims. */
 struct client_hosts {
     struct map by_address, clients;
+    struct map claimed[N_CLAIM_KEYS], by_invitation; /* These and the next belong to host_name.c. */
+    struct list changed_claims;
     struct list unused;     /* The clients without instances. Initialized on first use, like the next two. */
     struct list reportable; /* The hosts that are new, silent or unused, or were at the last report. */
     struct claim *claims;   /* A lossy table of the latest registration at each address and port. */

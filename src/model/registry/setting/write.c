@@ -278,6 +278,8 @@ static void install(struct registry *r, struct setting_entry *e, struct registry
         w->is_overtaken = true;
     if (handlers[e->kind]->changed != NULL)
         handlers[e->kind]->changed(r, &e->value);
+    if (e->kind == SETTING_TOKEN) /* A handler could not read the name of a deleted one. */
+        host_claims_review_token(r, e->key);
 }
 
 /* Applies a write that the store has committed at `revision`, which is 0 if the store has no revisions. Reports it

@@ -39,7 +39,7 @@ struct answer_node {
     uint64_t hash;
     uint32_t n_children : 29; /* This and the next three are for the control thread only. */
     bool is_published : 1;    /* False for a node that exists only as an ancestor of other names. */
-    bool is_cluster_node : 1; /* The name of a cluster node. */
+    bool is_host : 1;         /* The name or reverse name of a cluster node or another host. */
     bool is_added : 1;        /* ns.DOMAIN or a virtual name, which the server has added. */
     _Atomic bool may_deny;    /* No static name lies below the name, so on_empty may cause NXDOMAIN. */
     _Atomic uint8_t role;     /* Flags of enum node_role. */

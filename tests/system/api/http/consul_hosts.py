@@ -86,8 +86,3 @@ def hosts_list_only_their_own(call):
     for n in ADDRESSES:
         assert call(n, "PUT", f"agent/service/deregister/_nomad-task-{n}")[0] == 200
     wait_until(lambda: passing(call, "shop") == [])
-
-
-def named(name):
-    """Returns a wrapper command that runs a program with this host name."""
-    return ["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', name]

@@ -11,8 +11,8 @@ import pytest
 import consul_hosts
 import store_file
 from certificates import reload
-from consul_hosts import ADDRESSES, EXPORTER, SHARED_IDS, TTL, named, parsed, passing
-from hosts import Hosts
+from consul_hosts import ADDRESSES, EXPORTER, SHARED_IDS, TTL, parsed, passing
+from hosts import Hosts, named
 from http_client import http_request
 from listing import listed
 from waiting import wait_until

@@ -11,8 +11,8 @@ from types import SimpleNamespace
 import pytest
 
 import consul_hosts
-from consul_hosts import ADDRESSES, EXPORTER, SHARED_IDS, TTL, named, parsed, passing
-from hosts import Hosts
+from consul_hosts import ADDRESSES, EXPORTER, SHARED_IDS, TTL, parsed, passing
+from hosts import Hosts, named
 from http_client import http_request
 from tools import Tool
 from waiting import stays, wait_until

@@ -62,7 +62,8 @@ def test_document_is_valid(api):
 
 def test_attributes_are_described(api):
     table = pathlib.Path(source_path("src/model/spec/attribute.h")).read_text().partition("#define OPTIONS_WITH")[0]
-    names = set(re.findall(r"(?:ONE|MANY)\([A-Z_]+, (\w+),", table)) - {"credential"}  # No interface shows it.
+    hidden = {"credential", "host_rank"}  # No interface shows them.
+    names = set(re.findall(r"(?:ONE|MANY)\([A-Z_]+, (\w+),", table)) - hidden
     schemas = api.document["components"]["schemas"]
     assert "weight" in names and names <= set(schemas["Instance"]["required"])
     registered = {key.lower() for key in schemas["Registration"]["properties"]}

@@ -1,6 +1,7 @@
 unit_tests += \
 	tests/unit/nameserver/publish/test_added_names \
 	tests/unit/nameserver/publish/test_cache \
+	tests/unit/nameserver/publish/test_host_names \
 	tests/unit/nameserver/publish/test_interleaving \
 	tests/unit/nameserver/publish/test_membership \
 	tests/unit/nameserver/publish/test_moving_names \
@@ -17,6 +18,8 @@ tests_unit_nameserver_publish_test_added_names_SOURCES = tests/unit/nameserver/p
 tests_unit_nameserver_publish_test_added_names_LDFLAGS = $(WRAP_HEAP)
 tests_unit_nameserver_publish_test_cache_SOURCES = tests/unit/nameserver/publish/test_cache.c $(heap) $(dns_fixture)
 tests_unit_nameserver_publish_test_cache_LDFLAGS = $(WRAP_HEAP)
+tests_unit_nameserver_publish_test_host_names_SOURCES = tests/unit/nameserver/publish/test_host_names.c $(heap) $(dns_fixture)
+tests_unit_nameserver_publish_test_host_names_LDFLAGS = $(WRAP_HEAP)
 tests_unit_nameserver_publish_test_interleaving_SOURCES = tests/unit/nameserver/publish/test_interleaving.c tests/lib/c/suspend.h $(dns_fixture)
 tests_unit_nameserver_publish_test_large_SOURCES = tests/unit/nameserver/publish/test_large.c $(heap) $(dns_fixture)
 tests_unit_nameserver_publish_test_large_LDFLAGS = $(WRAP_HEAP)

@@ -1,0 +1,299 @@
+/* Each lookup compares the rival claims again, so there is no cached decision that could go stale. */
+#include "model/registry/host_name.h"
+
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/hash.h"
+#include "base/minmax.h"
+#include "base/text/ascii.h"
+#include "base/text/cstr.h"
+#include "model/registry/private.h"
+
+#define INVITED    "host-" /* The prefix of an invitation's tokens; see cli/setup/tokens.sh. */
+#define RIVALS_MAX 8       /* No claim waits behind this many, which keeps lookups short. */
+
+/* The keyed hash stands for the text, as in lease/hosts.c. */
+#define FOR_EACH_RIVAL(part, r, key, text)                                                                             \
+    MAP_FOR_EACH_HASH (struct claim_part, part, &(r)->hosts.claimed[key], node, text_hash(r, text))
+
+static uint64_t text_hash(const struct registry *r, const char *text)
+{
+    return hash_text(text, r->key);
+}
+
+/* ── invitations ── */
+
+static char *token_stem(const char *token, char out[AUTHOR_SIZE])
+{
+    cstr_copy_until(out, AUTHOR_SIZE, token, ascii_has_prefix(token, INVITED) ? "." : "");
+    return out;
+}
+
+/* Formats the token of the invitation for the first label of a name. */
+static char *invitation_for(const char *name, char out[AUTHOR_SIZE])
+{
+    snprintf(out, AUTHOR_SIZE, INVITED "%.*s", (int)strcspn(name, "."), name);
+    return label_fold(out, out);
+}
+
+/* Tries the token and its numbered successors. A revoked token stays in the store, so the numbers have no gaps. */
+static bool has_valid_token(const struct registry *r, const char *stem, const char *role)
+{
+    char name[2 * AUTHOR_SIZE];
+    snprintf(name, sizeof(name), "%s%s", stem, role);
+    for (unsigned next = 2;; next++) {
+        const struct stored_token *token = registry_token(r, name);
+        if (token == NULL || !token->is_revoked)
+            return token != NULL;
+        snprintf(name, sizeof(name), "%s%s.%u", stem, role, next);
+    }
+}
+
+static bool is_reserved(const struct registry *r, const char *name, const char *token)
+{
+    char invited[AUTHOR_SIZE];
+    if (strcmp(invitation_for(name, invited), token) == 0)
+        return false;
+    return has_valid_token(r, invited, "") || has_valid_token(r, invited, ".node");
+}
+
+bool registry_name_is_reserved(const struct registry *r, const char *name, const struct instance_spec *d)
+{
+    char token[AUTHOR_SIZE];
+    return is_reserved(r, name, token_stem(cstr_or_empty(spec_token(d)), token));
+}
+
+/* ── deciding ── */
+
+/* Describes the host that an instance states. Returns false unless that amounts to a claim. */
+static bool read_claim(const struct instance_spec *d, struct host_claim *c)
+{
+    char invited[AUTHOR_SIZE], own_address[ADDRESS_TEXT_MAX];
+    const char *name = attribute_text(d, ATTRIBUTE_HOST_NAME);
+    if (name == NULL || host_is_loopback(name))
+        return false;
+    *c = (struct host_claim){.rank = attribute_number(d, ATTRIBUTE_HOST_RANK)};
+    token_stem(cstr_or_empty(spec_token(d)), c->token);
+    label_fold(name, c->parts[CLAIM_NAME].text);
+    c->parts[CLAIM_NAME].is_proven = strcmp(invitation_for(name, invited), c->token) == 0;
+
+    const char *stated = attribute_text(d, ATTRIBUTE_HOST_ADDRESS);
+    struct override_host address;
+    if (override_host_parse(stated != NULL ? stated : spec_target(d, NULL, own_address), &address, NULL) != 0)
+        return false;
+    CSTR_COPY_N(c->parts[CLAIM_ADDRESS].text, address.text, strlen(address.text));
+    if (!spec_has_keeper(d))
+        return false;
+    CSTR_COPY(c->source, spec_keeper_host(d));
+    c->parts[CLAIM_ADDRESS].is_proven = strcmp(c->source, address.text) == 0;
+    return stated != NULL && address_is_ip(stated);
+}
+
+/* Returns 0 for two claims of one host, which may have connected from different addresses. */
+static int compare_hosts(const struct host_claim *a, const struct host_claim *b)
+{
+    int order = strcmp(a->token, b->token);
+    for (enum claim_key key = 0; key < N_CLAIM_KEYS && order == 0; key++)
+        order = strcmp(a->parts[key].text, b->parts[key].text);
+    return order;
+}
+
+static bool precedes(const struct host_claim *a, const struct host_claim *b, enum claim_key key)
+{
+    if (b == NULL)
+        return true;
+    if (a->parts[key].is_proven != b->parts[key].is_proven)
+        return a->parts[key].is_proven;
+    return a->rank != b->rank ? a->rank < b->rank : compare_hosts(a, b) < 0;
+}
+
+/* Returns whether the claim has the name or address of a server, and comes from another host. */
+static bool poses_as_server(const struct registry *r, const struct host_claim *c)
+{
+    const char *name = c->parts[CLAIM_NAME].text;
+    if (host_is_loopback(c->source)) /* All servers are on its host. */
+        return false;
+    if (r->nodes == NULL)
+        return r->node != NULL && label_equal(name, r->node);
+    for (const struct node_info *node = r->nodes->self; node != NULL; node = node->next) {
+        bool is_claimed = label_equal(name, node->name) || strcmp(c->parts[CLAIM_ADDRESS].text, node->host) == 0;
+        bool is_source = strcmp(c->source, node->name) == 0 || strcmp(c->source, node->host) == 0;
+        if (node->is_listed && is_claimed && !is_source)
+            return true;
+    }
+    return false;
+}
+
+/* Returns the claim that holds a name or an address, or NULL. A dead host yields only to proof, or to its own token. */
+static const struct host_claim *find_holder(const struct registry *r, enum claim_key key, const char *text)
+{
+    const struct host_claim *first = NULL, *successor = NULL;
+    FOR_EACH_RIVAL (part, r, key, text)
+        if (part->claim->n_instances > 0 && precedes(part->claim, first, key) && !poses_as_server(r, part->claim))
+            first = part->claim;
+    if (first == NULL || first->n_alive > 0)
+        return first;
+    FOR_EACH_RIVAL (part, r, key, text) {
+        const struct host_claim *c = part->claim;
+        bool may_succeed = part->is_proven || strcmp(c->token, first->token) == 0;
+        if (may_succeed && c->n_alive > 0 && precedes(c, successor, key) && !poses_as_server(r, c))
+            successor = c;
+    }
+    return successor != NULL ? successor : first;
+}
+
+static bool is_taken(const struct registry *r, const struct host_claim *c, enum claim_key key)
+{
+    if (key == CLAIM_NAME && is_reserved(r, c->parts[key].text, c->token))
+        return true;
+    const struct host_claim *holder = find_holder(r, key, c->parts[key].text);
+    return holder != NULL && compare_hosts(holder, c) != 0;
+}
+
+const struct host_claim *registry_named_host(const struct registry *r, enum claim_key key, const char *text)
+{
+    const struct host_claim *c = find_holder(r, key, text);
+    if (c == NULL || is_taken(r, c, CLAIM_NAME) || is_taken(r, c, CLAIM_ADDRESS))
+        return NULL;
+    return c;
+}
+
+const char *registry_host_name(const struct registry *r, const struct instance_spec *d)
+{
+    const char *name = attribute_text(d, ATTRIBUTE_HOST_NAME);
+    if (name == NULL || host_is_loopback(name))
+        return NULL;
+    struct host_claim c;
+    read_claim(d, &c);
+    return poses_as_server(r, &c) || is_taken(r, &c, CLAIM_NAME) ? NULL : name;
+}
+
+bool registry_admit_claim(const struct registry *r, const struct instance_spec *d, bool is_address_used, uint32_t *rank)
+{
+    struct host_claim c;
+    unsigned n_ahead = 0;
+    *rank = 0;
+    if (!read_claim(d, &c))
+        return true;
+    for (enum claim_key key = 0; key < N_CLAIM_KEYS; key++) {
+        FOR_EACH_RIVAL (part, r, key, c.parts[key].text) {
+            if (compare_hosts(part->claim, &c) == 0) {
+                *rank = part->claim->rank;
+                return true;
+            }
+            *rank = MAX(*rank, part->claim->rank + 1);
+            if (part->is_proven || !c.parts[key].is_proven)
+                n_ahead++;
+        }
+    }
+    bool is_trusted = c.parts[CLAIM_ADDRESS].is_proven || !keeper_host_is_remote(c.source);
+    return n_ahead < RIVALS_MAX && (is_trusted || !is_address_used);
+}
+
+/* ── records ── */
+
+static void review(struct registry *r, enum claim_key key, const char *text)
+{
+    FOR_EACH_RIVAL (part, r, key, text)
+        list_move(&r->hosts.changed_claims, &part->claim->changed);
+}
+
+void registry_review_name(struct registry *r, const char *folded)
+{
+    review(r, CLAIM_NAME, folded);
+}
+
+void host_claims_review_token(struct registry *r, const char *token)
+{
+    char stem[AUTHOR_SIZE];
+    MAP_FOR_EACH_HASH (struct host_claim, c, &r->hosts.by_invitation, node, text_hash(r, token_stem(token, stem)))
+        list_move(&r->hosts.changed_claims, &c->changed);
+}
+
+/* Returns the record of the instance's claim, which is created if necessary, or NULL. */
+static struct host_claim *claim_get(struct registry *r, const struct instance_spec *d)
+{
+    char invited[AUTHOR_SIZE];
+    struct host_claim stated;
+    if (d == NULL || !read_claim(d, &stated))
+        return NULL;
+    const char *name = stated.parts[CLAIM_NAME].text;
+    FOR_EACH_RIVAL (part, r, CLAIM_NAME, name) {
+        struct host_claim *c = part->claim;
+        if (compare_hosts(c, &stated) == 0 && c->rank == stated.rank && strcmp(c->source, stated.source) == 0)
+            return c;
+    }
+    struct host_claim *c = malloc(sizeof(*c));
+    if (c == NULL)
+        return NULL;
+    *c = stated;
+    list_init(&c->changed);
+    map_insert(&r->hosts.by_invitation, &c->node, text_hash(r, invitation_for(name, invited)));
+    for (enum claim_key key = 0; key < N_CLAIM_KEYS; key++) {
+        c->parts[key].claim = c;
+        map_insert(&r->hosts.claimed[key], &c->parts[key].node, text_hash(r, c->parts[key].text));
+    }
+    return c;
+}
+
+/* Adds an instance to its claim, or with a `change` of -1 takes it out. */
+static void count_instance(struct registry *r, const struct kept_instance *kept, int change)
+{
+    struct host_claim *c = kept->claim;
+    if (c == NULL)
+        return;
+    bool was_alive = c->n_alive > 0;
+    c->n_instances += (uint32_t)change;
+    if (kept->is_alive)
+        c->n_alive += (uint32_t)change;
+    if (was_alive && c->n_alive > 0)
+        return;
+    for (enum claim_key key = 0; key < N_CLAIM_KEYS; key++)
+        review(r, key, c->parts[key].text);
+}
+
+void host_claim_update(struct registry *r, const struct instance *i)
+{
+    if (i->kept == NULL)
+        return;
+    const struct kept_instance old = *i->kept;
+    i->kept->claim = claim_get(r, i->spec);
+    /* A drained instance can outlast its host by a day, and is never marked as silent. */
+    i->kept->is_alive = i->is_silent ? instance_state_is_healthy(i->state) : i->state != STATE_DRAINING;
+    count_instance(r, i->kept, 1);
+    count_instance(r, &old, -1);
+}
+
+const struct host_claim *registry_next_claim(const struct registry *r, const struct host_claim *after)
+{
+    struct map_node *next = map_each(&r->hosts.by_invitation, after != NULL ? &after->node : NULL);
+    return map_entry(next, offsetof(struct host_claim, node));
+}
+
+const struct host_claim *registry_changed_claim(const struct registry *r)
+{
+    return list_entry(&r->hosts.changed_claims, r->hosts.changed_claims.next, offsetof(struct host_claim, changed));
+}
+
+void registry_pop_changed_claim(struct registry *r)
+{
+    struct host_claim *c = CONTAINER_OF(r->hosts.changed_claims.next, struct host_claim, changed);
+    list_remove(&c->changed);
+    if (c->n_instances > 0)
+        return;
+    map_remove(&r->hosts.by_invitation, &c->node);
+    for (enum claim_key key = 0; key < N_CLAIM_KEYS; key++)
+        map_remove(&r->hosts.claimed[key], &c->parts[key].node);
+    free(c);
+}
+
+void host_claims_fini(struct registry *r)
+{
+    MAP_FOR_EACH_SAFE (struct host_claim, c, &r->hosts.by_invitation, node)
+        free(c);
+    map_fini(&r->hosts.by_invitation);
+    for (enum claim_key key = 0; key < N_CLAIM_KEYS; key++)
+        map_fini(&r->hosts.claimed[key]);
+}

@@ -1,0 +1,137 @@
+"""A host whose agent has instances has one name: in DNS, in reverse lookups and in Consul's catalog."""
+
+import contextlib
+import json
+import socket
+
+import pytest
+
+import hosts
+from http_client import http_request
+from stored_tokens import Admin
+from waiting import wait_until
+
+NAME = "app1.node.service.local."
+
+
+def reverse(s, address):
+    return s.dns.dig("-x", address, "+short").split()
+
+
+def claim(s, service, address, token=None, name="app1"):
+    """Registers an instance as an agent does. It has no port, so the server never probes it."""
+    s.redis(password=token).execute_command("REGISTER", service, address, 0, "ID", "a", "HOLDER", service,
+                                            "HOST_NAME", name, "HOST_ADDRESS", address)
+
+
+def catalog(s, token=None):
+    return {n["Node"]: n["Address"] for n in json.loads(http_request(s, "GET", "/v1/catalog/nodes", None, token)[2])}
+
+
+def test_name_outlasts_deployments(server, start_agent, tmp_path):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    services = tmp_path / "services.d"
+    services.mkdir(mode=0o755)
+    for service, port in ("exporter", 9100), ("rabbitmq", 5672):
+        (services / f"{service}.json").write_text(json.dumps({"service": {"name": service, "port": port}}))
+    with contextlib.closing(hosts.Hosts(4)) as network, network[0]:
+        options = {"server.id": "srv", "registry.insecure": "yes", "dns.domain": "service.local, node.consul"}
+        s = server(registry=f"{network[0].address}:5380", options=options)
+        for n, name in (3, "app1"), (2, "app1"), (1, "srv"):
+            with network[n]:
+                start_agent(s, through=hosts.named(name))
+            wait_until(lambda n=n: network[n].address in s.query_records(s.name("peers", "rabbitmq")))
+        address, nameless = network[3].address, [network[1].address, network[2].address]
+        assert reverse(s, address) == [NAME]
+
+        (services / "exporter.json").unlink()
+        wait_until(lambda: s.query_records(s.name("peers", "exporter")) == [])
+        assert reverse(s, address) == [NAME]
+        assert s.query_records(NAME) == s.query_records("app1.node.consul") == [address]
+        assert s.query_records("srv.node.consul") == []
+        assert all(reverse(s, other)[0].endswith(".rabbitmq.service.local.") for other in nameless)
+        assert catalog(s)["app1"] == address and set(catalog(s)) == {"srv", "app1", *nameless}
+
+
+@pytest.mark.invariant
+@pytest.mark.parametrize("invited", ["host-app1", "host-app1.node"])
+def test_invitation_reserves_the_name(server, tmp_path, invited):
+    s = server()
+    admin = Admin(s, tmp_path)
+
+    def owners():
+        return s.query_records(NAME), catalog(s, admin.secret).get("app1")
+
+    other = admin.create(s, "host-app2", "write=other")
+    claim(s, "other", "10.6.6.6", other)
+    body = {"Node": "app1", "Address": "10.6.6.6", "Service": {"Service": "other"}}
+    assert http_request(s, "PUT", "/v1/catalog/register", json.dumps(body), other)[0] == 200
+    admin.create(s, invited, "write=web")
+    assert owners() == ([], None)
+
+    renewed = admin.create(s, f"{invited}.2", "write=web")
+    admin.cli(s, "token", "revoke", invited)
+    claim(s, "web", "10.0.0.1", renewed)
+    assert owners() == (["10.0.0.1"], "10.0.0.1")
+    admin.cli(s, "deregister", "web", "a")
+    assert owners() == ([], None)
+    admin.cli(s, "token", "revoke", f"{invited}.2")
+    assert owners() == (["10.6.6.6"], "10.6.6.6")
+
+
+@pytest.mark.seconds(120)
+def test_node_that_joins_later_agrees(cluster):
+    c = cluster(nodes=1)
+    claim(c[0], "first", "10.0.0.9")
+    claim(c[0], "clone", "10.0.0.1")
+    claim(c[0], "last", "10.0.0.9")
+    c[0].call("DEREGISTER", "first", "a")
+    for s in c[0], c.add("late"):
+        wait_until(lambda s=s: reverse(s, "10.0.0.9") == [NAME])
+        assert s.query_records(NAME) == [catalog(s)["app1"]] == ["10.0.0.9"]
+
+
+def test_stated_id_of_the_service_node_precedes_the_host(server):
+    s = server()
+    claim(s, "web", "10.0.0.1")
+    s.call("REGISTER", "node", "10.0.0.2", 80, "ID", "x", "STATED_ID", "app1")
+    assert s.query_records(NAME) == ["10.0.0.2"] and reverse(s, "10.0.0.1") == ["a.web.service.local."]
+    s.call("DEREGISTER", "node", "x")
+    assert s.query_records(NAME) == ["10.0.0.1"]
+
+
+def test_the_sites_reverse_names_come_first(server, tmp_path):
+    (tmp_path / "zone").write_text("$TTL 60\n2.0.0 PTR site.example.\n")
+    site = server(options={"dns.domain": "10.in-addr.arpa", "dns.zone_file": tmp_path / "zone"})
+    forwarding = {"forward.upstreams": site.ready["dns"][0]}
+    s = server(options=forwarding)
+    live = f"[dns]\ndomain = local.invalid\n[forward service.local]\nupstreams = {s.ready['dns'][0]}\nlive = yes\n"
+    resolver = server(config=live, options=forwarding)
+    claim(s, "web", "10.0.0.1")
+    claim(s, "db", "10.0.0.2", name="app2")
+    for each in s, resolver:
+        wait_until(lambda each=each: reverse(each, "10.0.0.1") + reverse(each, "10.0.0.2") == [NAME, "site.example."])
+
+
+def test_export_and_explanation_have_the_name(server):
+    s = server(options={"dns.domain": "service.local, 10.in-addr.arpa"})
+    claim(s, "web", "10.0.0.1")
+
+    def exported(domain, word):
+        lines = s.cli("export", "--format", "zone", "--domain", domain).stdout.splitlines()
+        return [line.split()[-1] for line in lines if word in line.split()]
+
+    assert exported("service.local", NAME) == ["10.0.0.1"]
+    assert exported("10.in-addr.arpa", "PTR") == [NAME]
+    assert "belongs to a host" in s.cli("explain", NAME).stdout
+
+
+@pytest.mark.parametrize("name, shown", [("app2", "app2"), ("app1", "localhost")])
+def test_alert_has_the_name_unless_it_is_taken(server, name, shown):
+    s = server()
+    claim(s, "web", "10.0.0.1")
+    with socket.create_server(("127.0.0.1", 0)) as backend:
+        s.call("REGISTER", "db", *backend.getsockname(), "HOLDER", "db", "RENEW_TIMEOUT", 3, "HOST_NAME", name,
+               "HOST_ADDRESS", "10.0.0.2")
+        wait_until(lambda: f"instances on {shown}" in s.cli("alerts", "--json", check=False).stdout)
