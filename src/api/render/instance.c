@@ -190,6 +190,9 @@ static void write_membership(struct writer *w, const struct render_context *cont
         writer_text(w, "finding_text", finding_rules[i->finding].text);
     }
     writer_number(w, "srv_weight", instance_srv_weight(i));
+    const char *stated_name = publish_stated_name(context->publisher, i);
+    if (stated_name != NULL)
+        writer_text(w, "stated_name", stated_name);
     writer_open_map(w, "records");
     for (size_t name = 0; name < listed_count(i->spec); name++) {
         if (!listed_label(i->spec, name, label))

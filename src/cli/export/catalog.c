@@ -236,6 +236,10 @@ int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal
     out->is_served = reply_field_is_true(map, "served");
     int64_t srv_weight = reply_field_number(map, "srv_weight", 0);
     out->srv_weight = srv_weight > 0 && srv_weight <= UINT16_MAX ? (uint16_t)srv_weight : out->spec->weight;
+    const char *stated_name = reply_field_text(map, "stated_name", NULL);
+    out->stated_id = stated_name != NULL ? attribute_text(out->spec, ATTRIBUTE_STATED_ID) : NULL;
+    bool has_own_name = out->stated_id != NULL && strcmp(stated_name, STATED_NAME_OWN) == 0;
+    out->target = has_own_name ? out->stated_id : out->spec->id;
     parse_records(reply_field_list(map, "records"), out);
     return 0;
 }

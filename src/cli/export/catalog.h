@@ -23,6 +23,8 @@ struct catalog_instance {
     bool is_stopping; /* drained only by its own client, until it is registered again */
     bool has_host;    /* Its addresses are those of a host name. */
     uint16_t srv_weight;
+    const char *stated_id; /* NULL unless the name of that ID has the instance. Points into `spec`, as does the next. */
+    const char *target;    /* the ID in its SRV target */
     /* Owned. For each of the spec's listed names, the flags of the records that the server gives the instance there.
      * In a name that is not published, a served instance has all. */
     uint8_t *records;

@@ -5,7 +5,7 @@
 #include "cli/export/format.h"
 
 /* Writes the line for one address. Does nothing if `address` is NULL. */
-static void write_line(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec,
+static void write_line(struct format_run *f, const struct catalog_service *s, const struct catalog_instance *i,
                        const char *address, bool has_service_name)
 {
     char id[INSTANCE_ID_MAX + 1], lower[FORMAT_TEXT_MAX];
@@ -16,7 +16,9 @@ static void write_line(struct format_run *f, const struct catalog_service *s, co
         return;
     buf_printf(f->out, "%s\t", address);
     if (has_own_name)
-        buf_printf(f->out, "%s.%s.%s", label_fold(spec->id, id), s->folded, domain);
+        buf_printf(f->out, "%s.%s.%s", label_fold(i->spec->id, id), s->folded, domain);
+    if (has_own_name && i->stated_id != NULL)
+        buf_printf(f->out, " %s.%s.%s", i->stated_id, s->folded, domain);
     if (has_service_name) {
         buf_printf(f->out, "%s%s.%s", has_own_name ? " " : "", s->folded, domain);
         if (strcmp(format_lower(s->name, lower), s->folded) != 0)
@@ -36,8 +38,8 @@ static void service(struct format_run *f, const struct catalog_service *s)
     for (size_t i = 0; i < s->n; i++) {
         const struct instance_spec *spec = s->instances[i].spec;
         unsigned records = format_records(f, &s->instances[i], LISTED_SERVICE);
-        write_line(f, s, spec, format_v4(spec, address), (records & LISTED_A) != 0);
-        write_line(f, s, spec, format_v6(spec, address), (records & LISTED_AAAA) != 0);
+        write_line(f, s, &s->instances[i], format_v4(spec, address), (records & LISTED_A) != 0);
+        write_line(f, s, &s->instances[i], format_v6(spec, address), (records & LISTED_AAAA) != 0);
         f->n_instances++;
     }
 }

@@ -9,7 +9,7 @@
  *
  *     peers.NAME, peers.TAG.NAME   A, AAAA, SRV
  *     _PORT._tcp.peers.NAME        SRV with the named port; also with _udp
- *     ID.NAME                      A, AAAA, SRV, TXT with the metadata (RFC 6763 section 6)
+ *     ID.NAME                      A, AAAA, SRV, TXT with the metadata (RFC 6763 section 6); also for a stated ID
  *
  * rollcalld treats '_' as '-' in these names, so the zone has both spellings. The precedence is all, peers, ID, tag.
  * Static records precede them all. A reverse zone has the PTR records of the instances instead.
@@ -100,11 +100,11 @@ static void write_srv(struct format_run *f, const char *owner, struct zone_group
     for (size_t i = 0; i < g.n; i++)
         srv_weights_add(&all, g.members[i].instance->srv_weight);
     for (const struct zone_member *m = g.members; m < g.members + g.n; m++) {
-        const struct instance_spec *spec = m->instance->spec;
+        const char *target = m->instance->target;
         if (m->instance->ordinal == 0)
-            buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s%s.%s\n", owner, spec->priority,
-                       srv_weights_scale(&all, m->instance->srv_weight), m->port, reserved_prefix_of(spec->id),
-                       label_fold(spec->id, id), g.service->folded);
+            buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s%s.%s\n", owner, m->instance->spec->priority,
+                       srv_weights_scale(&all, m->instance->srv_weight), m->port, reserved_prefix_of(target),
+                       label_fold(target, id), g.service->folded);
     }
 }
 
@@ -377,6 +377,12 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
     }
     write_a_aaaa_srv(f, owner, (struct zone_group){s, &m, 1});
     if (i->ordinal == 0)
+        write_txt(f, owner, i->spec);
+    if (i->stated_id == NULL)
+        return;
+    snprintf(owner, sizeof(owner), "%s.%s", i->stated_id, s->folded);
+    write_a_aaaa_srv(f, owner, (struct zone_group){s, &m, 1});
+    if (i->ordinal == 0 && i->target == i->stated_id)
         write_txt(f, owner, i->spec);
 }
 

@@ -9,6 +9,10 @@
 #define LISTED_FIRST_TAG  1
 #define LISTED_LABEL_SIZE (TAG_NAME_MAX + 1)
 
+/* The values of the field "stated_name": the name of the instance's stated ID has it alone, or with others. */
+#define STATED_NAME_OWN    "own"
+#define STATED_NAME_SHARED "shared"
+
 /* Flags for the types of the records that a name has for an instance. */
 enum listed_record { LISTED_A = 1, LISTED_AAAA = 2, LISTED_SRV = 4 };
 #define LISTED_ADDRESSES (LISTED_A | LISTED_AAAA)

@@ -177,6 +177,8 @@ struct publish_membership publish_listed(const struct publisher *p, const struct
 /* Describes the instance in the name of one of its tags, or in the service's if `tag` is NULL or has no name. It does
  * not matter whether the name is hidden from DNS, and is_published is not set. */
 struct publish_membership publish_tagged(const struct publisher *p, const struct instance *i, const char *tag);
+/* Returns STATED_NAME_OWN, STATED_NAME_SHARED, or NULL if no name of a stated ID has the instance. */
+const char *publish_stated_name(const struct publisher *p, const struct instance *i);
 registry_names_fn publish_has_chosen; /* Its `arg` is the publisher. */
 
 /* Turns a lower-case name in this cluster's own subdomain, such as web.dc1.DOMAIN, into web.DOMAIN. Returns false, and

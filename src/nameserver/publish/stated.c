@@ -55,3 +55,18 @@ void pub_stated_retarget(struct publisher *p, const struct snapshot *snap, const
         set_target(p, n, previous, false);
     set_target(p, n, sole, (n->layout & LAYOUT_EXISTS) != 0 && !pub_label_is_static(p, snap, n));
 }
+
+const char *publish_stated_name(const struct publisher *p, const struct instance *i)
+{
+    const char *label = attribute_text(i->spec, ATTRIBUTE_STATED_ID);
+    if (label == NULL || i->publish == NULL || registry_instance(i->service, label) != NULL)
+        return NULL;
+    const struct pub_name *n = pub_stated_find(p, i->service->publish, label);
+    const struct member_list *list = n != NULL ? pub_latest_list(n) : NULL;
+    member_slot slot = member_find(list, member_key(i->publish));
+    if (slot == 0 || (slot_flags(slot) & member_list_heard(list).states) == 0)
+        return NULL;
+    if (pub_label_is_static(p, publisher_snapshot(p), n))
+        return NULL;
+    return pub_stated_sole(list) != NULL ? STATED_NAME_OWN : STATED_NAME_SHARED;
+}

@@ -115,6 +115,21 @@ def test_shared_name_has_the_instances_whose_agents_are_heard_at_every_node(clus
     expect([A], "m1", exact[B])
 
 
+def test_exports_have_the_names_that_dns_has(server):
+    s = server()
+    state(s, "a", A)
+    for exact_id, address in ("b", A), ("c", B):
+        state(s, exact_id, address, stated="shared")
+    state(s, "d", A, stated="blue")
+    state(s, "e", B, "TAG", "blue", stated="a")
+    records = [line.split() for line in s.cli("export", "--format", "zone").stdout.splitlines()]
+    for label in "m1", "shared", "blue", "a":
+        assert sorted(r[3] for r in records if r[:3] == [f"{label}.db", "IN", "A"]) == addresses(s, label)
+    assert sorted(r[6].split(".")[0] for r in records if r[:3] == ["peers.db", "IN", "SRV"]) == targets(s)
+    hosts = s.cli("export", "--format", "hosts").stdout
+    assert [line.split()[0] for line in hosts.splitlines() if " m1.db." in line] == [A]
+
+
 def test_shared_name_omits_only_the_silent(server):
     s = server(options={"dns.answer": "one"})
     state(s, "a", A, "CHECK", "ttl 1h")

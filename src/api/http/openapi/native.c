@@ -39,6 +39,7 @@ static const struct api_member instance[] = {
     {"finding", "optional string", "The evidence for the grade, such as refused, unless it is simply up or down."},
     {"finding_text", "optional string", "The same for people."},
     {"srv_weight", "uint16", "The weight of the instance's SRV records, before they are scaled."},
+    {"stated_name", "optional string", "own or shared, if the DNS name of its stated ID has the instance."},
     {"records", "map of array of string",
      "The instance's record types in each name, by the labels before the service."},
     {"draining", "boolean", NULL},

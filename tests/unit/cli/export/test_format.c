@@ -48,6 +48,7 @@ static void add(struct format_fixture *b, enum instance_state state, const struc
     if (spec_new(in, &limits, &i->spec, &e) != 0)
         fail_msg("%s", e.text);
     i->srv_weight = i->spec->weight;
+    i->target = i->spec->id;
     i->records = xmalloc(listed_count(i->spec));
     memset(i->records, CATALOG_PUBLISHED | (i->is_served ? CATALOG_ALL_RECORDS : 0), listed_count(i->spec));
 }
