@@ -31,23 +31,25 @@ static bool is_shown(const struct render_context *context, const struct alert *a
            access_allows(context->client, RIGHT_READ, service);
 }
 
-void render_alerts(struct writer *w, const char *key, const struct render_context *context, const char *pattern,
-                   size_t max)
+size_t render_alerts(struct writer *w, const char *key, const struct render_context *context, const char *pattern,
+                     size_t max)
 {
-    size_t n_written = 0;
+    size_t n_found = 0;
 
     writer_open_array(w, key);
     for (int severity = SEVERITY_CRITICAL; severity >= SEVERITY_INFO; severity--) {
         const struct alert *alert = NULL;
-        while (n_written < max && (alert = alert_tracker_next(context->alerts, alert)) != NULL) {
+        while ((alert = alert_tracker_next(context->alerts, alert)) != NULL) {
             int rank = alert->host != NULL ? SEVERITY_INFO : (int)alert->severity; /* Merged ones displace no other. */
-            if (rank == severity && is_shown(context, alert, pattern)) {
+            if (rank != severity || !is_shown(context, alert, pattern))
+                continue;
+            n_found++;
+            if (n_found <= max)
                 write_alert(w, context, alert);
-                n_written++;
-            }
         }
     }
     writer_close_array(w);
+    return n_found > max ? n_found - max : 0;
 }
 
 static void write_silence(struct writer *w, const struct notify_silence *silence, uint64_t now_us)

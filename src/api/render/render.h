@@ -82,9 +82,10 @@ void render_nodes(struct writer *w, const char *key, const struct render_context
 
 /* Writes an array of the silences that the client may read. */
 void render_silences(struct writer *w, const char *key, const struct render_context *context);
-/* Writes an array of up to `max` active, readable alerts, the critical ones first. `pattern` selects their services. */
-void render_alerts(struct writer *w, const char *key, const struct render_context *context, const char *pattern,
-                   size_t max);
+/* Writes an array of up to `max` active, readable alerts, the critical ones first. `pattern` selects their services.
+ * "*" omits those that a host's alert stands for. Returns how many did not fit. */
+size_t render_alerts(struct writer *w, const char *key, const struct render_context *context, const char *pattern,
+                     size_t max);
 /* Writes an array with the delivery status of each notifier. */
 void render_notifiers(struct writer *w, const struct render_context *context);
 

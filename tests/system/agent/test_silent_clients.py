@@ -206,6 +206,21 @@ def test_a_dead_host_has_one_alert_that_outlasts_its_leases(site):
     wait_until(lambda: alerts() == ["db"], what="what has not returned with its host gets an alert")
 
 
+@pytest.mark.extended
+def test_the_alert_names_a_host_that_also_has_other_clients_even_after_a_restart(site):
+    def reasons():
+        return [row["reason"] for row in json.loads(site.cli("alerts", "--json"))
+                if row["id"] == f"host {A}" and row["gone"]]
+
+    site.keep(A, "other", A, 81, "--renew-timeout", 3)
+    site.keep(A, "named", A, 82, "--host-name", "app1", "--host-address", A)
+    wait_until(lambda: site.serves(other=[A], named=[A]))
+    site.block(A)
+    assert wait_until(reasons)[0].endswith("on app1")
+    site.server.restart()
+    stays(lambda: reasons()[0].endswith("on app1"), 7)
+
+
 def test_a_dead_agent_raises_an_alert_beside_a_live_client(server, start_agent, tmp_path):
     s = server(options={"registry.lease_default": "4s"})
     with listener() as sock, CliProcess(s, "register", "--keep", "live", "127.0.0.2", 80) as client:

@@ -190,7 +190,9 @@ enum http_outcome api_server(struct http_call *call)
     writer_number(&w, "time_us", s->time->wall_us);
     write_domains(&w, context.publisher);
     render_nodes(&w, "nodes", &context);
-    render_alerts(&w, "alerts", &context, "**", ALERTS_LISTED); /* The page shows merged ones with their services. */
+    /* Not "*", because the page shows the alerts of a silent host's instances with their services. */
+    size_t n_unlisted = render_alerts(&w, "alerts", &context, "**", ALERTS_LISTED);
+    writer_number(&w, "unlisted_alerts", n_unlisted);
     render_silences(&w, "silences", &context);
     writer_close_map(&w);
     return HTTP_RESPONDED;

@@ -201,6 +201,7 @@ const struct api_type api_native_types[] = {
         {"domains", "array of string", NULL},
         {"nodes", "array of Node", "Empty on a standalone server."},
         {"alerts", "array of Alert", "Up to 100 active alerts, the critical ones first."},
+        {"unlisted_alerts", "integer", "How many more there are. `rollcall alerts` lists all."},
         {"silences", "array of Silence", NULL})},
     {"Node", .members = API_MEMBERS(
         {"name", "string", NULL},

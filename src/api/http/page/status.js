@@ -6,7 +6,6 @@ import {act, get} from "./net.js"
 
 const POLL_MS = 3000
 const POLL_SOON_MS = 500
-const ALERTS_LISTED = 100 // the limit of /v1/server
 
 let server = null
 let alerts = new Map()
@@ -44,7 +43,7 @@ function silence_row({service, remaining_ms, note, saved}) {
 // Returns the active alerts by folded service name, the critical ones first. The server's own have the name "".
 export const alerts_by_service = () => alerts
 export const alerts_of = (service) => alerts.get(fold(service)) ?? []
-export const has_unlisted_alerts = () => server.alerts.length >= ALERTS_LISTED
+export const has_unlisted_alerts = () => server.unlisted_alerts > 0
 
 export function alert_text({event, id, reason, age_ms}) {
   return `${id ? `${id} ` : ""}${event.replace("_", " ")} for ${duration(age_ms)}${reason ? `: ${reason}` : ""}`

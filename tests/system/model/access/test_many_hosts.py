@@ -131,3 +131,5 @@ def test_all_alerts_are_listed(server, tmp_path):
     admin = Admin(s, tmp_path)
     send_all(s, admin.secret, [("REGISTER", f"app-{host}", address_of(host), 80, "TTL", 1) for host in range(1500)])
     wait_until(lambda: len({a["service"] for a in json.loads(admin.cli(s, "alerts", "--json").stdout)}) >= 1500)
+    summary = json.loads(http_request(s, "GET", "/v1/server", token=admin.secret)[2])
+    assert len(summary["alerts"]) + summary["unlisted_alerts"] >= 1500
