@@ -124,24 +124,6 @@ static bool read_line(struct spec_text *t, char *line, struct spec_input *in)
     return false;
 }
 
-/* Sets the error for a malformed line, which lists the keywords that a line may start with. Returns ERR_FORMAT. */
-static int reject_line(const char *line, struct err *e)
-{
-    char names[ERR_TEXT_MAX] = "";
-    size_t len = 0;
-    ATTRIBUTE_FOREACH (id) {
-        const char *between = ", ";
-        if (len == 0)
-            between = "";
-        else if (id + 1 == N_REGISTER_OPTIONS) /* the last attribute */
-            between = " or ";
-        bool is_in_text = attribute_table[id].member == 0; /* Stores save the weight and priority separately. */
-        if (is_in_text && len < sizeof(names))
-            len += (size_t)snprintf(names + len, sizeof(names) - len, "%s%s", between, attribute_table[id].stored_as);
-    }
-    return err_set(e, ERR_FORMAT, "invalid attribute \"%.64s\": expected %s, a space and a value", line, names);
-}
-
 int spec_text_read(struct spec_text *t, char *text, struct spec_input *in, struct err *e)
 {
     int rc = reserve(t, text);
@@ -155,7 +137,8 @@ int spec_text_read(struct spec_text *t, char *text, struct spec_input *in, struc
     while (text != NULL && *text != '\0') {
         char *line = strsep(&text, "\n");
         if (!read_line(t, line, in))
-            return reject_line(line, e);
+            return err_set(e, ERR_FORMAT,
+                           "invalid attribute \"%.64s\": expected a keyword such as tag, a space and a value", line);
     }
     return 0;
 }

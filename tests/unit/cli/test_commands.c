@@ -204,7 +204,7 @@ static void a_dismissal_fails_if_nothing_matches(void **state)
     expect("alerts dismiss web", CLI_REFUSED, "> ALERTS DISMISS web *\n" DENIED);
 }
 
-#define ALREADY_GONE   "> DEREGISTER web a\n< 0\n> ALERTS DISMISS web a\n"
+#define ALREADY_GONE   "> DEREGISTER web a\n< 0\n> LIST web\n< []\n> ALERTS DISMISS web a\n"
 #define NOT_REGISTERED "instance a of service web was not registered\nrollcall: run `rollcall ls SERVICE` ...\n"
 
 static void deregister_ends_the_alert_of_an_instance_that_is_gone(void **state)

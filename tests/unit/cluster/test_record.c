@@ -235,8 +235,7 @@ static void invalid_values_are_rejected(void **state)
         {VALID_PREFIX "port 80\nlease_ms 4294967296\n", "address, port or lease_ms is missing or too large"},
         {VALID_PREFIX "port 80000\n", "invalid port \"80000\": expected a number from 0 to 65535"},
         {VALID_PREFIX "port 80\nstate none\n", "unknown instance state \"none\""},
-        {VALID_PREFIX "port 80\n\ncolour red",
-         "invalid attribute \"colour\": expected tag, meta, port, check, author, region, addr"},
+        {VALID_PREFIX "port 80\n\ncolour red", "invalid attribute \"colour\": expected a keyword"},
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(rows[0]); i++) {
         struct record r;

@@ -36,7 +36,7 @@ const struct http_route http_api_routes[] = {
     {HTTP_GET, "/v1/explain/:name", RIGHT_ANY, api_explain, .returns = "Explanation",
      .help = "Explains a name, like EXPLAIN in rollcall-protocol(7)."},
     {HTTP_GET, "/v1/server", RIGHT_ANY, api_server, .returns = "Server",
-     .help = "Returns the name, version, domains, nodes, silences and the first 100 active alerts."},
+     .help = "Returns the name, version, domains, nodes, silences and up to 100 active alerts."},
     {HTTP_GET, "/v1/prometheus", RIGHT_ANY, api_targets, .query = "port tag portless",
      .returns = "array of PrometheusTarget", .help = "Lists all instances as targets for Prometheus' http_sd_configs."},
     {HTTP_GET, "/v1/prometheus/:service", RIGHT_READ, api_targets, .query = "port tag",
