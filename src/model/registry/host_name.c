@@ -212,23 +212,20 @@ void host_claims_review_token(struct registry *r, const char *token)
         list_move(&r->hosts.changed_claims, &c->changed);
 }
 
-/* Returns the record of the instance's claim, which is created if necessary, or NULL. */
-static struct host_claim *claim_get(struct registry *r, const struct instance_spec *d)
+/* Returns the record of a claim, which is created if necessary, or NULL if memory runs out. */
+static struct host_claim *claim_get(struct registry *r, const struct host_claim *stated)
 {
     char invited[AUTHOR_SIZE];
-    struct host_claim stated;
-    if (d == NULL || !read_claim(d, &stated))
-        return NULL;
-    const char *name = stated.parts[CLAIM_NAME].text;
+    const char *name = stated->parts[CLAIM_NAME].text;
     FOR_EACH_RIVAL (part, r, CLAIM_NAME, name) {
         struct host_claim *c = part->claim;
-        if (compare_hosts(c, &stated) == 0 && c->rank == stated.rank && strcmp(c->source, stated.source) == 0)
+        if (compare_hosts(c, stated) == 0 && c->rank == stated->rank && strcmp(c->source, stated->source) == 0)
             return c;
     }
     struct host_claim *c = malloc(sizeof(*c));
     if (c == NULL)
         return NULL;
-    *c = stated;
+    *c = *stated;
     list_init(&c->changed);
     map_insert(&r->hosts.by_invitation, &c->node, text_hash(r, invitation_for(name, invited)));
     for (enum claim_key key = 0; key < N_CLAIM_KEYS; key++) {
@@ -259,10 +256,30 @@ void host_claim_update(struct registry *r, const struct instance *i)
     if (i->kept == NULL)
         return;
     const struct kept_instance old = *i->kept;
-    i->kept->claim = claim_get(r, i->spec);
+    struct host_claim stated;
+    i->kept->claim = i->spec != NULL && read_claim(i->spec, &stated) ? claim_get(r, &stated) : NULL;
     /* A drained instance can outlast its host by a day, and is never marked as silent. */
     i->kept->is_alive = i->is_silent ? instance_state_is_healthy(i->state) : i->state != STATE_DRAINING;
     count_instance(r, i->kept, 1);
+    count_instance(r, &old, -1);
+}
+
+void registry_name_own_host(struct registry *r, const char *name, const char *addresses)
+{
+    struct host_claim stated = {.source = "localhost", .parts = {{.is_proven = true}, {.is_proven = true}}};
+    char first[ADDRESS_TEXT_MAX];
+    struct override_host address;
+    const struct kept_instance old = r->hosts.own_files;
+    r->hosts.own_files = (struct kept_instance){.is_alive = true};
+    CSTR_COPY_UNTIL(first, addresses, ",");
+    bool has_address =
+        address_is_ip(first) && !host_is_loopback(first) && override_host_parse(first, &address, NULL) == 0;
+    if (has_address && name != NULL && node_name_check(name, NULL) == 0) {
+        label_fold(name, stated.parts[CLAIM_NAME].text);
+        CSTR_COPY_N(stated.parts[CLAIM_ADDRESS].text, address.text, strlen(address.text));
+        r->hosts.own_files.claim = claim_get(r, &stated);
+    }
+    count_instance(r, &r->hosts.own_files, 1);
     count_instance(r, &old, -1);
 }
 

@@ -36,6 +36,10 @@ bool registry_name_is_reserved(const struct registry *r, const char *name, const
 bool registry_admit_claim(const struct registry *r, const struct instance_spec *d, bool is_address_used,
                           uint32_t *rank);
 
+/* Claims a name for a standalone server's host, whose agent leaves the service files to the server. It gets the first
+ * of `addresses`, unless that is a loopback address. A NULL `name` withdraws the claim. */
+void registry_name_own_host(struct registry *r, const char *name, const char *addresses);
+
 /* Iterates over all claims, starting with NULL. */
 const struct host_claim *registry_next_claim(const struct registry *r, const struct host_claim *after);
 /* Returns the first claim whose name or address may have changed hands, or NULL. */

@@ -136,5 +136,5 @@ bool publish_has_chosen(const void *publisher, const struct instance *i)
             name_would_have(member_list_tally(list), slot_finding(slot), instance_finding(i), instance_priority(i)))
             return true;
     }
-    return false;
+    return i->finding == FINDING_SILENT && publish_stated_name(publisher, i) != NULL; /* Its peers need that name. */
 }

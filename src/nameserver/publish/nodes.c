@@ -96,7 +96,9 @@ static bool hides_service(const struct publisher *p, const struct snapshot *snap
     struct dns_name name;
     if (label_is_reserved(host) || !pub_node_name(host, &d->apex, &name))
         return true;
-    return pub_name_at(p, d, &name) != NULL || registry_find(p->registry, "node", host) != NULL;
+    const struct pub_name *n = pub_name_at(p, d, &name);
+    bool is_tag = n != NULL && n->shared.kind != NAME_STATED_ID; /* A stated ID still has its name with the suffix. */
+    return is_tag || registry_find(p->registry, "node", host) != NULL;
 }
 
 /* Returns the address of the cluster node or else of the host that has a name in the domain, or "". */
@@ -141,7 +143,12 @@ static bool find_target(const struct publisher *p, const struct snapshot *snap, 
     if (d == NULL || c == NULL || !pub_node_name(c->parts[CLAIM_NAME].text, &d->apex, out))
         return false;
     const struct answer_node *n = snapshot_get(p->db, snap, out, 0);
-    return n != NULL && n->is_host && strcmp(address_of(p, snap, d, c->parts[CLAIM_NAME].text), address) == 0;
+    if (n != NULL && n->is_host)
+        return strcmp(address_of(p, snap, d, c->parts[CLAIM_NAME].text), address) == 0;
+    /* The exporters of Prometheus are often registered as the service `node`, with their hosts' names as IDs. */
+    char text[ADDRESS_TEXT_MAX];
+    const struct instance *namesake = registry_find(p->registry, "node", c->parts[CLAIM_NAME].text);
+    return namesake != NULL && strcmp(spec_target(namesake->spec, NULL, text), address) == 0;
 }
 
 /* Updates the name and the reverse name that `c` claims, whichever host has them. Returns 0 or ERR_NOMEM. */

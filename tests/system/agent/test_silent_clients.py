@@ -134,6 +134,22 @@ def test_the_udp_instance_of_a_dead_host_leaves_before_its_lease_ends(site):
 
 
 @pytest.mark.extended
+def test_a_host_that_alone_is_cut_off_keeps_its_member_and_its_udp_service_until_it_dies(site):
+    def names():
+        return site.resolves("m1.db") + site.resolves("stats")
+
+    site.listen(A, 80)
+    site.agent(A, {"name": "db", "id": "m1", "port": 80}, {"name": "stats", "port": "8125/udp"})
+    site.agent(B, {"name": "db", "id": "m2", "port": 80})
+    wait_until(lambda: names() == [A, A] and site.serves(db=[A, B]))
+    site.block(A)
+    stays(lambda: names() == [A, A], LEASE_S + 4)
+    assert site.serves(db=[B])
+    add_rule(site.hosts[SERVER], f"ip saddr {A} drop", "input")
+    wait_until(lambda: names() == [])
+
+
+@pytest.mark.extended
 def test_a_firewall_that_rejects_everything_removes_no_working_instance(site):
     for address in A, B:
         site.listen(address, 80)

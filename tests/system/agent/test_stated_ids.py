@@ -130,6 +130,15 @@ def test_exports_have_the_names_that_dns_has(server):
     assert [line.split()[0] for line in hosts.splitlines() if " m1.db." in line] == [A]
 
 
+def test_a_drained_member_has_the_name_until_it_is_replaced(server):
+    s = server()
+    state(s, "old", A)
+    s.cli("drain", "db", "m1")
+    assert addresses(s) == [A]
+    state(s, "new", B)
+    assert (addresses(s), targets(s, "db")) == ([B], ["m1"])
+
+
 def test_shared_name_omits_only_the_silent(server):
     s = server(options={"dns.answer": "one"})
     state(s, "a", A, "CHECK", "ttl 1h")

@@ -123,6 +123,27 @@ def test_a_working_predecessor_on_another_node_keeps_the_id(cluster):
     replace_working_predecessor(c[0], c[1])
 
 
+def test_a_working_predecessor_from_an_agent_keeps_the_name(server):
+    s = server()
+    s.call("REGISTER", "zk", OLD, 80, "ID", "z1-suffix", "STATED_ID", "z1")
+    with run(s, free_port()) as new:
+        new.wait_error("until this one is ready")
+        assert resolve(s, "z1.zk") == [OLD]
+
+
+@pytest.mark.parametrize("is_drained", [False, True])
+def test_a_dead_predecessor_yields_although_it_is_the_only_instance(server, is_drained):
+    s, port = server(options={"registry.lease_default": "1h"}), free_port()
+    with run(s, port, "--wait-port", 0, "--renew-timeout", 1, address=OLD) as old:
+        old.wait_error("registered")
+        if is_drained:
+            s.cli("drain", "zk", "z1")
+        old.signal(signal.SIGSTOP)
+        with run(s, port):
+            wait_until(lambda: resolve(s, "z1.zk") == [NEW], 20)  # It would stay a last resort for 30 s.
+        old.signal(signal.SIGCONT)
+
+
 def replace_silent_predecessor(first, second, *options):
     port = free_port()
     first.call("REGISTER", "zk", OTHER, 80, "TTL", "1h")

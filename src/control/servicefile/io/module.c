@@ -19,6 +19,7 @@
 #include "base/text/cstr.h"
 #include "control/servicefile/io/watch.h"
 #include "control/store/options.h"
+#include "model/registry/host_name.h"
 #include "platform/sys/thread.h"
 
 enum scan_stage { STAGE_IDLE, STAGE_PLAN, STAGE_STEP, STAGE_FINISH };
@@ -309,6 +310,7 @@ static void end_scan(struct services *v)
     v->stage = STAGE_IDLE;
     v->is_forced = false;
     static_set_counts(v->set, &v->counts);
+    registry_name_own_host(v->deps.registry, v->counts.instances > 0 ? v->deps.host_name : NULL, v->address);
     services_dir_id(v->dir, v->dir_id);
     if (v->rc == ERR_NOMEM && v->watch != NULL) {
         log_event(LOG_LEVEL_ERROR, "service_file", "reason", "out of memory", "impact",

@@ -91,15 +91,33 @@ bool holder_may_return(const struct entry *e)
     return is_abandoned(e) || spec_is_unready(e->pub.spec);
 }
 
+/* If the host was only paused, its client takes the ID back. */
+static bool seems_dead(const struct instance *i)
+{
+    if (i->finding == FINDING_SUSPECTED)
+        return true;
+    bool may_be_needed = i->finding == FINDING_UNPROBED && instance_is_named(i);
+    return is_abandoned(const_entry_of(i)) && instance_grade(i) >= GRADE_LAST_RESORT && !may_be_needed;
+}
+
+/* An exact ID would also take the name of an instance that has only stated it. */
+static bool has_working_predecessor(const struct entry *e, const char *id)
+{
+    if (entry_is_registered(e))
+        return !seems_dead(&e->pub);
+    LIST_FOR_EACH (const struct instance, other, &e->pub.service->ordered, link)
+        if (label_equal(cstr_or_empty(attribute_text(other->spec, ATTRIBUTE_STATED_ID)), id) && !seems_dead(other))
+            return true;
+    return false;
+}
+
 int holder_check_unready(const struct entry *e, const struct instance_spec *spec, struct err *x)
 {
-    const struct instance *i = &e->pub;
-    if (!spec_is_unready(spec) || !entry_is_registered(e))
+    if (!spec_is_unready(spec))
         return 0;
-    if (spec_is_unready(i->spec) && cstr_equal(holder_of(e), attribute_text(spec, ATTRIBUTE_HOLDER)))
-        return 0;
-    bool may_work = instance_grade(i) < GRADE_LAST_RESORT || instance_is_named(i);
-    if (is_abandoned(e) && !may_work)
+    bool is_repeated = entry_is_registered(e) && spec_is_unready(e->pub.spec) &&
+                       cstr_equal(holder_of(e), attribute_text(spec, ATTRIBUTE_HOLDER));
+    if (is_repeated || !has_working_predecessor(e, spec->id))
         return 0;
     return err_set(x, ERR_BLOCKED, "another instance keeps the id \"%s\" until this one is ready", spec->id);
 }

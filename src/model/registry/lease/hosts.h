@@ -7,11 +7,12 @@
 /* Start with zeros, and initialize changed_claims. */
 struct client_hosts {
     struct map by_address, clients;
-    struct map claimed[N_CLAIM_KEYS], by_invitation; /* These and the next belong to host_name.c. */
+    struct map claimed[N_CLAIM_KEYS], by_invitation; /* These and the next two belong to host_name.c. */
     struct list changed_claims;
-    struct list unused;     /* The clients without instances. Initialized on first use, like the next two. */
-    struct list reportable; /* The hosts that are new, silent or unused, or were at the last report. */
-    struct claim *claims;   /* A lossy table of the latest registration at each address and port. */
+    struct kept_instance own_files; /* Stands for the instances of the server's files in their host's claim. */
+    struct list unused;             /* The clients without instances. Initialized on first use, like the next two. */
+    struct list reportable;         /* The hosts that are new, silent or unused, or were at the last report. */
+    struct claim *claims;           /* A lossy table of the latest registration at each address and port. */
     uint32_t n_hosts, n_silent, n_gone; /* Each includes the next. */
     uint32_t n_remote, n_remote_silent; /* The first two, without the hosts of the servers. */
     uint32_t n_writes;                  /* Silent marks that the store has yet to commit. */

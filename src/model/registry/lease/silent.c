@@ -190,6 +190,27 @@ void silent_add_evidence(const struct instance *i, uint64_t now_ms, struct evide
 
 /* ── the lease ── */
 
+/* Returns whether all clients of the instance's host are silent, but another instance at its address passes a probe. */
+static bool has_cut_off_host(const struct instance *i)
+{
+    char address[ADDRESS_TEXT_MAX], other_address[ADDRESS_TEXT_MAX];
+    const struct host_client *own = instance_client(i);
+    if (own == NULL || !host_is_silent(own->host))
+        return false;
+    spec_address(i->spec, address);
+    unsigned n_seen = 0;
+    LIST_FOR_EACH (const struct host_client, client, &own->host->clients, in_host) {
+        LIST_FOR_EACH (const struct kept_instance, kept, &client->instances, in_client) {
+            const struct instance *other = kept->instance;
+            if (++n_seen > INSTANCE_SEARCH_MAX)
+                return false;
+            if (instance_is_healthy(other) && strcmp(spec_address(other->spec, other_address), address) == 0)
+                return true;
+        }
+    }
+    return false;
+}
+
 /* Returns whether the lease of a silent instance counts as renewed now. */
 static bool is_supported(const struct instance *i, bool is_blind, uint64_t now_ms)
 {
@@ -202,7 +223,9 @@ static bool is_supported(const struct instance *i, bool is_blind, uint64_t now_m
         return true;       /* Its names may need it in a moment, when the others count as silent too. */
     if (grade == GRADE_UP) /* Without a check, it only waits for its new grade to be stored. */
         return spec_is_checked_by_server(i->spec, i->service->policy.check);
-    return grade == GRADE_DOUBTFUL && instance_is_named(i);
+    bool is_udp = i->spec->port != 0 && !spec_may_accept_tcp(i->spec);
+    bool may_work = grade == GRADE_DOUBTFUL || (is_udp && i->finding == FINDING_UNPROBED && has_cut_off_host(i));
+    return may_work && instance_is_named(i);
 }
 
 /* Returns whether only the overlay knows that the client is silent, because etcd is full. That does not keep leases

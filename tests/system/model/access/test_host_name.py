@@ -7,6 +7,7 @@ import socket
 import pytest
 
 import hosts
+from agent_site import put
 from http_client import http_request
 from stored_tokens import Admin
 from waiting import wait_until
@@ -92,13 +93,27 @@ def test_node_that_joins_later_agrees(cluster):
         assert s.query_records(NAME) == [catalog(s)["app1"]] == ["10.0.0.9"]
 
 
-def test_stated_id_of_the_service_node_precedes_the_host(server):
+@pytest.mark.parametrize("exporter", [("10.0.0.2", 9100, "ID", "x", "STATED_ID", "app1"),
+                                      ("10.0.0.1", 9100, "ID", "app1")])
+def test_an_exporter_called_node_leaves_the_host_its_names(server, exporter):
     s = server()
     claim(s, "web", "10.0.0.1")
-    s.call("REGISTER", "node", "10.0.0.2", 80, "ID", "x", "STATED_ID", "app1")
-    assert s.query_records(NAME) == ["10.0.0.2"] and reverse(s, "10.0.0.1") == ["a.web.service.local."]
-    s.call("DEREGISTER", "node", "x")
-    assert s.query_records(NAME) == ["10.0.0.1"]
+    s.call("REGISTER", "node", *exporter)
+    assert s.query_records(NAME) == ["10.0.0.1"] and reverse(s, "10.0.0.1") == [NAME]
+    [record] = s.query_records(s.name("node"), "SRV")
+    assert s.query_records(record.split()[3]) == [exporter[0]]
+
+
+def test_the_files_of_a_standalone_server_name_its_host(server, tmp_path):
+    put(tmp_path / "services.d", "mq.json", {"name": "mq", "port": 5672})
+    s = server(config=f"[registry]\nservices_dir = {tmp_path}/services.d\n",
+               options={"server.id": "App1", "registry.services_address": "10.0.0.1"})
+    assert s.query_records(NAME) == ["10.0.0.1"] and reverse(s, "10.0.0.1") == [NAME]
+    claim(s, "container", "10.0.0.1")
+    assert reverse(s, "10.0.0.1") == [NAME]
+    s.call("DEREGISTER", "container", "a")
+    (tmp_path / "services.d/mq.json").unlink()
+    wait_until(lambda: s.dns.rcode(NAME) == "NXDOMAIN")
 
 
 def test_the_sites_reverse_names_come_first(server, tmp_path):
