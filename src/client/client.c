@@ -521,6 +521,12 @@ bool client_may_use(struct client *c, enum feature feature)
     return c->feature_level >= feature;
 }
 
+void client_doubt_features(struct client *c)
+{
+    if (c->feature_level < FEATURE_LEVEL_OWN)
+        c->hello_ms -= CLIENT_FEATURES_MS;
+}
+
 /* Authenticates, selects RESP3 for its maps and booleans, and checks the protocol version before any request is
  * sent. */
 static int greet(struct client *c, struct err *e)

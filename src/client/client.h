@@ -80,6 +80,8 @@ void client_failover(struct client *c);
  * one is older than CLIENT_FEATURES_MS, so no reply may be outstanding. If that fails, it returns false and leaves the
  * error to the next request. */
 bool client_may_use(struct client *c, enum feature feature);
+/* Makes the next client_may_use ask again for missing features, because a node that is starting understates them. */
+void client_doubt_features(struct client *c);
 /* Returns the number of comma-separated addresses in the options; at least 1. */
 size_t client_server_count(const struct client *c);
 /* Returns true if each address in the list `servers` is also in `listed`. Both have the form of client_options.server.

@@ -209,6 +209,9 @@ int lease_client_sync(struct lease_client *c, struct err *e)
     struct lease_round r = {.parent = c};
     uint64_t started_ms = clock_mono_ms();
     bool is_renewal = started_ms >= c->due_ms;
+    bool is_retry = c->backoff.ms != 0 || c->is_outage;
+    if (is_retry)
+        client_doubt_features(&c->client);
     if (is_renewal)
         c->has_refusal = c->is_outage = false;
     limit_timeout(c);

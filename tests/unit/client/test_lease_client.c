@@ -174,6 +174,18 @@ static void level_0_of_a_starting_node_changes_no_request(void **state)
     assert_int_equal(net.n_heartbeats, 1);
 }
 
+static void level_is_read_again_when_a_starting_node_has_refused(void **state)
+{
+    f.client.options.server = "a";
+    add_lease();
+    net_reply_once("HELLO", HELLO_LEVEL_0("1.2.0"));
+    net_reply_once("REGISTER", "-UNAVAILABLE starting");
+    assert_int_equal(step(), ERR_UNAVAILABLE);
+    lease_client_back_off(&f.client);
+    assert_int_equal(step_when_due(), 0);
+    assert_true(client_may_use(&f.client.client, FEATURE_STATED_ID));
+}
+
 static void shortest_lease_sets_the_interval_from_the_start_of_the_round(void **state)
 {
     assert_sends(step(), "");
@@ -472,6 +484,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(removal_comes_after_registrations_and_drains, set_up, tear_down),
         cmocka_unit_test_setup_teardown(pipelines_are_long_but_within_the_limit, set_up, tear_down),
         cmocka_unit_test_setup_teardown(level_0_of_a_starting_node_changes_no_request, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(level_is_read_again_when_a_starting_node_has_refused, set_up, tear_down),
         cmocka_unit_test_setup_teardown(shortest_lease_sets_the_interval_from_the_start_of_the_round, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(backoff_grows_but_stays_within_the_interval, set_up, tear_down),
