@@ -169,6 +169,8 @@ static void service(struct format_run *f, const struct catalog_service *s)
         const struct catalog_instance *i = &s->instances[k];
         if (spec_is_from_consul(i->spec)) /* Only the import can register it. */
             continue;
+        if (i->state == STATE_STARTING && spec_is_unready(i->spec)) /* A copy could never become ready. */
+            continue;
         if (i->state != STATE_LOST) /* The file has no states, so loading it would revive the instance. */
             write_instance(f, s, i);
     }

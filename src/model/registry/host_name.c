@@ -13,6 +13,7 @@
 
 #define INVITED    "host-" /* The prefix of an invitation's tokens; see cli/setup/tokens.sh. */
 #define RIVALS_MAX 8       /* No claim waits behind this many, which keeps lookups short. */
+#define FLOOD_MAX  64      /* The nodes may disagree on a name for which one token has this many rival claims. */
 
 /* The keyed hash stands for the text, as in lease/hosts.c. */
 #define FOR_EACH_RIVAL(part, r, key, text)                                                                             \
@@ -212,7 +213,18 @@ void host_claims_review_token(struct registry *r, const char *token)
         list_move(&r->hosts.changed_claims, &c->changed);
 }
 
-/* Returns the record of a claim, which is created if necessary, or NULL if memory runs out. */
+/* Simultaneous registrations evade RIVALS_MAX, and so does one host with many source addresses. */
+static bool is_flooded_by_token(const struct registry *r, const struct host_claim *c)
+{
+    unsigned n_own = 0;
+    for (enum claim_key key = 0; key < N_CLAIM_KEYS; key++)
+        FOR_EACH_RIVAL (part, r, key, c->parts[key].text)
+            if (strcmp(part->claim->token, c->token) == 0)
+                n_own++;
+    return n_own >= FLOOD_MAX;
+}
+
+/* Returns the record of a claim, which is created if necessary, or NULL in a flood or if memory runs out. */
 static struct host_claim *claim_get(struct registry *r, const struct host_claim *stated)
 {
     char invited[AUTHOR_SIZE];
@@ -222,7 +234,7 @@ static struct host_claim *claim_get(struct registry *r, const struct host_claim 
         if (compare_hosts(c, stated) == 0 && c->rank == stated->rank && strcmp(c->source, stated->source) == 0)
             return c;
     }
-    struct host_claim *c = malloc(sizeof(*c));
+    struct host_claim *c = is_flooded_by_token(r, stated) ? NULL : malloc(sizeof(*c));
     if (c == NULL)
         return NULL;
     *c = *stated;

@@ -29,7 +29,7 @@ def views(s):
     """Returns whether each way to select an instance has NEW."""
     found = [resolve(s, name) for name in ("zk", "all.zk", "blue.zk")]
     found += [s.cli("export", "--format", form, "zk").stdout for form in ("hosts", "nginx", "haproxy", "prometheus")]
-    found += [s.cli("pick", "zk", check=False).stdout]
+    found += [s.cli("export").stdout, s.cli("pick", "zk", check=False).stdout]
     found += [http_request(s, "GET", "/v1/health/service/zk?passing")]
     has_srv = [bool(s.query_records(s.name(name), "SRV")) for name in ("_zk._tcp", "_admin._tcp.zk")]
     return [NEW in str(view) for view in found] + has_srv

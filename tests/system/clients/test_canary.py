@@ -45,7 +45,7 @@ def test_canary_and_host_restart(server, tmp_path):
         unit = stack.enter_context(CliProcess(s, "run", "--service", "web", "--id", name, "--address", address,
                                               "--port", 80, "--drain-wait", 0, "--",
                                               sys.executable, "-c", BACKEND, address))
-        wait_until(lambda: s.call("HOST", address))
+        unit.wait_error("registered web")
         return unit
 
     with contextlib.closing(LoneHost(str(tmp_path))) as host, host, contextlib.ExitStack() as stack:

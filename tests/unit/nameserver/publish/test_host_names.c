@@ -345,6 +345,19 @@ static void work_per_host_does_not_grow_with_the_fleet(void **state)
     assert_named("clone", "10.0.0.1");
 }
 
+static void work_does_not_grow_with_the_source_addresses_of_one_host(void **state)
+{
+    for (unsigned k = 1; k <= 500; k++) {
+        char id[16], from[32];
+        snprintf(id, sizeof(id), "i%u", k);
+        snprintf(from, sizeof(from), "2001:db8::%u", k);
+        uint64_t before = publish_visits(f.publisher);
+        ADD(id, "app", "10.0.0.1", .from = from);
+        assert_in_range(publish_visits(f.publisher) - before, 1, 300);
+    }
+    assert_named("app", "10.0.0.1");
+}
+
 static void flush_without_memory_is_repeated(void **state)
 {
     ADD("a", "app", "10.0.0.1");
@@ -379,6 +392,7 @@ int main(void)
         TEST(reverse_names_and_ranks_wait_for_all_nodes),
         TEST(order_of_loading_does_not_matter),
         TEST(work_per_host_does_not_grow_with_the_fleet),
+        TEST(work_does_not_grow_with_the_source_addresses_of_one_host),
         TEST(flush_without_memory_is_repeated),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
