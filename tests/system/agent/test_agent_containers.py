@@ -495,6 +495,7 @@ def test_engine_appears_stops_and_is_upgraded(host):
     host.engine.start()
     host.wait_state(victim)
     host.wait_served(survivor)
+    wait_until(lambda: len(host.log_lines("event=engine_connected")) >= 2)  # The log can lag behind the registry.
     assert [line.split("api=")[1] for line in host.log_lines("event=engine_connected")] == ["1.41", "1.52"]
     assert len(host.log_lines("event=engine_unavailable")) == 2
 

@@ -66,6 +66,7 @@ def test_init_hands_service_files_to_its_own_agent(boot):
     other, heir = sorted(json.loads(a.run("rollcall ls db --json").stdout), key=lambda instance: instance["id"])
     assert (heir["source"], heir["draining"], heir.get("override_priority")) == ("file db.json on a", True, 9)
     assert (other["id"], other["draining"], other.get("override_priority")) == ("elsewhere", False, None)
+    assert a.run(f"dig +short @{a.address} one.db.service.local").stdout == "10.0.0.9\n"
 
 
 def start_standalone_server(host, closed="no", is_on_network=True):
@@ -315,6 +316,7 @@ def test_hosts_join_and_leave(boot):
         assert "Nothing has changed" not in host.run("rollcall cluster join", invitation).stderr
     assert "Nothing has changed" in web1.run("rollcall cluster join", invitation).stderr
     wait_until(lambda: web1.resolve(b, "web") == [web1.address, web2.address])
+    assert web1.run(f"dig +short @{b.address} web2.node.service.local").stdout.split() == [web2.address]
     listed = [host for host in b.hosts() if host["name"] == "web"]
     assert [host["address"] for host in listed] == [web1.address, web2.address]
     assert all(host["idle_s"] < 60 for host in listed)

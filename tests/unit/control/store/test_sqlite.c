@@ -410,7 +410,7 @@ static void test_invalid_rows_are_rejected(void **state)
         {"UPDATE instance SET weight = 1, state = 'fine'", "unknown state \"fine\""},
         {"UPDATE instance SET state = 'passing', lease_ms = -1", "lease_ms -1"},
         {"UPDATE instance SET lease_ms = 4294967296", "lease_ms 4294967296"},
-        {"UPDATE instance SET lease_ms = 1000, attributes = 'tag'", "tag, meta, port, check, author, region, addr"},
+        {"UPDATE instance SET lease_ms = 1000, attributes = 'tag'", "invalid attribute \"tag\""},
         {"UPDATE instance SET attributes = 'check nonsense'", "nonsense"},
         {"UPDATE instance SET attributes = 'check tcp://[1:2]'", "expected a host name"},
         {"UPDATE instance SET attributes = NULL, id = 'a b'", "\"a b\""},
