@@ -86,26 +86,21 @@ void alert_line_write_lost(const struct instance_spec *spec, struct buf *out)
 {
     char address[ADDRESS_TEXT_MAX];
     buf_printf(out, "lost %s %s %u %s", spec->id, spec_address(spec, address), spec->port, spec_author(spec));
-    bool has_silent_client = spec_has_keeper(spec) && spec_is_silent(spec);
-    if (has_silent_client)
+    if (spec_has_keeper(spec) && spec_is_silent(spec))
         buf_printf(out, " %s", attribute_text(spec, ATTRIBUTE_KEEPER));
-    if (has_silent_client && attribute_count(spec, ATTRIBUTE_HOST_NAME) > 0)
-        buf_printf(out, " %s", attribute_text(spec, ATTRIBUTE_HOST_NAME));
     buf_putc(out, '\n');
 }
 
 struct instance_spec *alert_line_parse_lost(const char *line)
 {
-    char id[256], address[256], port[256], author[256], keeper[256] = "", host[256] = "";
-    if (sscanf(line, "lost %255s %255s %255s %255s %255s %255s", id, address, port, author, keeper, host) < 4)
+    char id[256], address[256], port[256], author[256], keeper[256] = "";
+    if (sscanf(line, "lost %255s %255s %255s %255s %255s", id, address, port, author, keeper) < 4)
         return NULL;
     struct spec_input input = {.id = id, .address = address, .port = port, .author = author};
     if (keeper[0] != '\0') {
         input.keeper = keeper;
         input.silent = SILENT_UNPROBED;
     }
-    if (host[0] != '\0')
-        input.host_name = host;
     struct instance_spec *spec;
     return spec_new(&input, &spec_default_limits, &spec, NULL) == 0 ? spec : NULL;
 }

@@ -6,7 +6,7 @@
  *     └ kind                                └ start time of the resolved alert, or 0
  *
  * In the history, the event of a lost instance follows a line with what the registry no longer knows. It ends with
- * the KEEPER and any HOST_NAME if the client was silent.
+ * the KEEPER if the client was silent.
  *
  *     lost a-1 10.0.0.5 80 remote:app1 */
 #ifndef CONTROL_NOTIFY_ALERT_LINE_H
