@@ -108,6 +108,9 @@ def test_access_control(terminal, guide):
     guide.run("(umask 077")  # gives shop a new secret
     terminal.run("rollcall --token-file new.token register web 10.0.0.5 80 --id a --ttl 0")
     terminal.run('curl -f -X DELETE -H "X-Consul-Token: $(cat new.token)" 127.0.0.1:8500/v1/instances/web/a')
+    event = guide.take("event=deregistered")
+    terminal.wait("sed s/127.0.0.1/10.0.0.5/ rollcalld.log", f"... {event} ...")
+    terminal.run(guide.take("sudo rollcall token create shop") + " >new.token")  # raises the quotas
 
     terminal.run("rollcall --token-file new.token register web 10.0.0.66 80 --id thief --ttl 0")
     terminal.run("rollcall --token-file new.token register web 10.0.0.6 80 --id own --ttl 0")
@@ -119,8 +122,6 @@ def test_access_control(terminal, guide):
 
     guide.run("sudo rm /etc/rollcall/rescue")
     terminal.run("! rollcall --token-file rescue.token ls && rollcall --token-file new-admin.token token list")
-    event = guide.take("event=deregistered")
-    terminal.wait("sed s/127.0.0.1/10.0.0.5/ rollcalld.log", f"... {event} ...")
     guide.finish()
 
 
@@ -278,6 +279,10 @@ def test_monitoring(terminal, guide):
     request = "curl -sS -H 'Host: rollcall.example.com' 127.0.0.1:8500/v1/catalog/services"
     terminal.run(request, "... rejected to prevent DNS rebinding ...")
     guide.run("rollcall status")
+    terminal.run("rollcall register web 10.0.0.1 80 --id a --ttl 0")
+    terminal.run("rollcall register web 10.0.0.2 80 --id b --ttl 0 --check 'ttl 1h'")
+    terminal.run("rollcall report web b passing && rollcall report web b critical 'disk full'")
+    terminal.run("rollcall register web 10.0.0.3 80 --id c --ttl 1s")
     create_token = guide.take("sudo rollcall token create")
     terminal.write("/etc/rollcall/rollcalld.conf", guide.take("[http]"))
     terminal.run("systemctl reload rollcalld")
@@ -286,10 +291,6 @@ def test_monitoring(terminal, guide):
     terminal.run(f"{create_token} >laptop.token")
     terminal.run(f'! {request} --fail && {request} --fail -H "X-Consul-Token: $(cat laptop.token)"')
 
-    terminal.run("rollcall register web 10.0.0.1 80 --id a --ttl 0")
-    terminal.run("rollcall register web 10.0.0.2 80 --id b --ttl 0 --check 'ttl 1h'")
-    terminal.run("rollcall report web b passing && rollcall report web b critical 'disk full'")
-    terminal.run("rollcall register web 10.0.0.3 80 --id c --ttl 1s")
     terminal.run("rollcalld --dev --dns 127.0.0.1:0 --registry 127.0.0.1:0 --http 127.0.0.1:0 -o server.log_format=json"
                  " 2>json.log &")
     terminal.wait("grep ready json.log")
@@ -363,6 +364,9 @@ def test_registering_services(terminal, guide):
         serves(terminal, "web", "10.0.0.5")
         terminal.stop()
         serves(terminal, "web", "")
+    terminal.run("rollcall register web 10.0.0.5 8080 --ttl 0")
+    guide.run("rollcall deregister web")
+    serves(terminal, "web", "")
     terminal.start(guide.take("while"))
     serves(terminal, "user_service", "10.0.0.5")
     terminal.stop()
@@ -379,10 +383,7 @@ def test_registering_services(terminal, guide):
         terminal.start(guide.take("rollcalld --dev"))
         terminal.wait(guide.take(("etcdctl", "redis-cli")), output)
         terminal.stop()
-    terminal.start_server()
-    terminal.run("rollcall register web 10.0.0.5 8080 --ttl 0")
     guide.finish()
-    serves(terminal, "web", "")
 
 
 @pytest.mark.soak
