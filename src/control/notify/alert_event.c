@@ -452,6 +452,16 @@ static void recall_alert(struct alert_tracker *tracker, const struct alert_event
     }
 }
 
+/* A host's alert is raised again from those of its instances, but only the history still knows the host's name. */
+static void recall_host_alerts(struct alert_tracker *tracker, uint64_t wall_us)
+{
+    for (uint32_t i = tracker->history.n; i > 0; i--) {
+        const struct alert_event *event = recent_events_at(&tracker->history, i - 1);
+        if (alert_event_host(event) != NULL && is_raised(alerts_find(&tracker->alerts, NULL, event->subject)))
+            recall_alert(tracker, event, wall_us);
+    }
+}
+
 /* Counts the crashes in the history, so that a loop continues. Skips those that this process has counted. */
 static void recall_crashes(struct alert_tracker *tracker)
 {
@@ -474,6 +484,7 @@ void alert_tracker_recall(struct alert_tracker *tracker, uint64_t wall_us)
     }
     LIST_FOR_EACH (struct alert, alert, &tracker->alerts.unverified, unverified)
         host_alert_merge(tracker, alert, &(struct alert_update){.event.wall_us = wall_us, .skips_history = true});
+    recall_host_alerts(tracker, wall_us);
     recall_crashes(tracker);
     /* The restart has ended the timing of outages, and a last resort may not change again for a day. */
     const struct registry *r = tracker->registry;

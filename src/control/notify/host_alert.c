@@ -55,11 +55,11 @@ static bool describe(void *arg, const char *service, const struct instance_spec 
 {
     struct host_reason *reason = arg;
     const char *name = registry_host_name(reason->registry, spec);
-    const struct host_claim *agent = registry_named_host(reason->registry, CLAIM_ADDRESS, spec_keeper_host(spec));
-    if (name == NULL && agent != NULL) /* `rollcall run` states no name. */
-        name = agent->parts[CLAIM_NAME].text;
-    snprintf(reason->text, sizeof(reason->text), "its agent or a client has stopped renewing instances on %s",
-             name != NULL ? name : spec_keeper_host(spec));
+    if (name == NULL) { /* `rollcall run` states no name. */
+        const struct host_claim *agent = registry_named_host(reason->registry, CLAIM_ADDRESS, spec_keeper_host(spec));
+        name = agent != NULL ? agent->parts[CLAIM_NAME].text : spec_keeper_host(spec);
+    }
+    snprintf(reason->text, sizeof(reason->text), "its agent or a client has stopped renewing instances on %s", name);
     return true;
 }
 

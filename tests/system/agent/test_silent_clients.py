@@ -223,7 +223,7 @@ def test_a_dead_host_has_one_alert_that_outlasts_its_leases(site):
 
 
 @pytest.mark.extended
-def test_the_alert_names_a_host_that_also_has_other_clients(site):
+def test_the_alert_names_a_host_that_also_has_other_clients_even_after_a_restart(site):
     def reasons():
         return [row["reason"] for row in json.loads(site.cli("alerts", "--json"))
                 if row["id"] == f"host {A}" and row["gone"]]
@@ -233,6 +233,8 @@ def test_the_alert_names_a_host_that_also_has_other_clients(site):
     wait_until(lambda: site.serves(other=[A], named=[A]))
     site.block(A)
     assert wait_until(reasons)[0].endswith("on app1")
+    site.server.restart()
+    stays(lambda: reasons()[0].endswith("on app1"), 7)
 
 
 def test_a_dead_agent_raises_an_alert_beside_a_live_client(server, start_agent, tmp_path):
