@@ -68,6 +68,16 @@ bool registry_name_is_reserved(const struct registry *r, const char *name, const
 
 /* ── deciding ── */
 
+/* Sets the claim's address in its canonical form. Returns false if the text is invalid. */
+static bool read_address(const char *text, struct host_claim *c)
+{
+    struct override_host address;
+    if (override_host_parse(text, &address, NULL) != 0)
+        return false;
+    CSTR_COPY_N(c->parts[CLAIM_ADDRESS].text, address.text, strlen(address.text));
+    return true;
+}
+
 /* Describes the host that an instance states. Returns false unless that amounts to a claim. */
 static bool read_claim(const struct instance_spec *d, struct host_claim *c)
 {
@@ -81,14 +91,11 @@ static bool read_claim(const struct instance_spec *d, struct host_claim *c)
     c->parts[CLAIM_NAME].is_proven = strcmp(invitation_for(name, invited), c->token) == 0;
 
     const char *stated = attribute_text(d, ATTRIBUTE_HOST_ADDRESS);
-    struct override_host address;
-    if (override_host_parse(stated != NULL ? stated : spec_target(d, NULL, own_address), &address, NULL) != 0)
-        return false;
-    CSTR_COPY_N(c->parts[CLAIM_ADDRESS].text, address.text, strlen(address.text));
-    if (!spec_has_keeper(d))
+    const char *address = stated != NULL ? stated : spec_target(d, NULL, own_address);
+    if (!read_address(address, c) || !spec_has_keeper(d))
         return false;
     CSTR_COPY(c->source, spec_keeper_host(d));
-    c->parts[CLAIM_ADDRESS].is_proven = strcmp(c->source, address.text) == 0;
+    c->parts[CLAIM_ADDRESS].is_proven = strcmp(c->source, c->parts[CLAIM_ADDRESS].text) == 0;
     return stated != NULL && address_is_ip(stated);
 }
 
@@ -138,8 +145,9 @@ static const struct host_claim *find_holder(const struct registry *r, enum claim
         return first;
     FOR_EACH_RIVAL (part, r, key, text) {
         const struct host_claim *c = part->claim;
-        bool may_succeed = part->is_proven || strcmp(c->token, first->token) == 0;
-        if (may_succeed && c->n_alive > 0 && precedes(c, successor, key) && !poses_as_server(r, c))
+        if (!part->is_proven && strcmp(c->token, first->token) != 0)
+            continue;
+        if (c->n_alive > 0 && precedes(c, successor, key) && !poses_as_server(r, c))
             successor = c;
     }
     return successor != NULL ? successor : first;
@@ -280,15 +288,12 @@ void registry_name_own_host(struct registry *r, const char *name, const char *ad
 {
     struct host_claim stated = {.source = "localhost", .parts = {{.is_proven = true}, {.is_proven = true}}};
     char first[ADDRESS_TEXT_MAX];
-    struct override_host address;
     const struct kept_instance old = r->hosts.own_files;
     r->hosts.own_files = (struct kept_instance){.is_alive = true};
     CSTR_COPY_UNTIL(first, addresses, ",");
-    bool has_address =
-        address_is_ip(first) && !host_is_loopback(first) && override_host_parse(first, &address, NULL) == 0;
+    bool has_address = address_is_ip(first) && !host_is_loopback(first) && read_address(first, &stated);
     if (has_address && name != NULL && node_name_check(name, NULL) == 0) {
         label_fold(name, stated.parts[CLAIM_NAME].text);
-        CSTR_COPY_N(stated.parts[CLAIM_ADDRESS].text, address.text, strlen(address.text));
         r->hosts.own_files.claim = claim_get(r, &stated);
     }
     count_instance(r, &r->hosts.own_files, 1);

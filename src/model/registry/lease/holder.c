@@ -83,7 +83,8 @@ static bool is_abandoned(const struct entry *e)
     if (holder_of(e) == NULL) /* The server could not notice the end of its client. */
         return false;
     bool is_stopping = (i->drains & DRAIN_STOPPING) != 0;
-    return is_stopping || i->is_silent || instance_is_overdue(i) || i->evidence.is_overdue;
+    bool is_overdue = instance_is_overdue(i) || i->evidence.is_overdue;
+    return is_stopping || i->is_silent || is_overdue;
 }
 
 bool holder_may_return(const struct entry *e)
@@ -91,7 +92,7 @@ bool holder_may_return(const struct entry *e)
     return is_abandoned(e) || spec_is_unready(e->pub.spec);
 }
 
-/* If the host was only paused, its client takes the ID back. */
+/* If the host was only paused, its client takes an exact ID back. One that has only stated the ID does not. */
 static bool seems_dead(const struct instance *i)
 {
     if (i->finding == FINDING_SUSPECTED)

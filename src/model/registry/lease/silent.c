@@ -224,8 +224,9 @@ static bool is_supported(const struct instance *i, bool is_blind, uint64_t now_m
     if (grade == GRADE_UP) /* Without a check, it only waits for its new grade to be stored. */
         return spec_is_checked_by_server(i->spec, i->service->policy.check);
     bool is_udp = i->spec->port != 0 && !spec_may_accept_tcp(i->spec);
-    bool may_work = grade == GRADE_DOUBTFUL || (is_udp && i->finding == FINDING_UNPROBED && has_cut_off_host(i));
-    return may_work && instance_is_named(i);
+    if (is_udp && i->finding == FINDING_UNPROBED)
+        return has_cut_off_host(i) && instance_is_named(i);
+    return grade == GRADE_DOUBTFUL && instance_is_named(i);
 }
 
 /* Returns whether only the overlay knows that the client is silent, because etcd is full. That does not keep leases
