@@ -10,6 +10,11 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#if __has_include(<valgrind/callgrind.h>)
+#include <valgrind/callgrind.h>
+#else
+#define CALLGRIND_START_INSTRUMENTATION
+#endif
 
 #include "nameserver/answer/db/snapshot.h"
 #include "base/must.h"
@@ -301,6 +306,7 @@ static int run(const struct row *row, unsigned n_batches)
         prepare(&b);
         answer_batch(answer_db_reader(fixture.answer_db, 0), &b.rq, b.items, b.n);
     }
+    CALLGRIND_START_INSTRUMENTATION; /* The set-up would take most of the time under callgrind. */
     double ns = 0;
     for (unsigned i = 0; i < n_batches; i++) {
         prepare(&b);
