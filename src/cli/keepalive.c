@@ -48,8 +48,14 @@ static int prepare(struct lease_client *c, bool is_renewal, struct err *e)
 
 static void encode_register(struct lease_client *c, struct lease *l, struct buf *requests)
 {
-    const char *argv[REGISTRATION_ARGC_MAX];
-    client_encode(requests, argv, registration_argv(keepalive_of(c)->registration, l->holder, argv));
+    const struct keepalive *k = keepalive_of(c);
+    const char *argv[REGISTRATION_ARGC_MAX + 2];
+    size_t argc = registration_argv(k->registration, l->holder, argv);
+    if (k->stated_id != NULL && client_may_use(&c->client, FEATURE_STATED_ID)) {
+        argv[argc++] = attribute_table[ATTRIBUTE_STATED_ID].keyword;
+        argv[argc++] = k->stated_id;
+    }
+    client_encode(requests, argv, argc);
 }
 
 static void on_registered(struct keepalive *k, const struct reply *reply)

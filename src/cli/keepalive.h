@@ -29,6 +29,7 @@ struct keepalive {
     char reason[ERR_TEXT_MAX];      /* the failure that was last printed, or "" after a registration */
     /* The caller may set these after keepalive_init. */
     bool retries_all_errors;         /* retry even if the first registration is rejected, unless it is invalid */
+    const char *stated_id;           /* If set, the server keeps the name of this ID while the client is cut off. */
     struct own_address *own_address; /* if the registration's address is its `text`: is kept up to date */
 };
 

@@ -39,8 +39,6 @@ int registration_option(const struct cli *cli, struct registration *r, const str
         r->holder = value;
         return CLI_OK;
     }
-    if (row->key == REGISTRATION_KEY(ATTRIBUTE_RENEW_TIMEOUT))
-        r->renew_timeout = value;
     r->options[r->n_options++] = a->keyword;
     if (row->key == REGISTRATION_KEY(ATTRIBUTE_TTL))
         r->options[r->n_options++] = registration_ttl(value);
@@ -66,6 +64,14 @@ void registration_set_service(struct registration *r, char *name)
 static bool is_keyword_at(const struct registration *r, size_t i, enum attribute_id id)
 {
     return r->options[i] == attribute_table[id].keyword;
+}
+
+const char *registration_value(const struct registration *r, enum attribute_id id)
+{
+    for (size_t i = 0; i < r->n_options; i++)
+        if (is_keyword_at(r, i, id))
+            return r->options[i + 1];
+    return NULL;
 }
 
 /* Sets r->is_udp, and turns the protocol of the port into a named port, which a server of 1.2 accepts too. */
@@ -141,7 +147,7 @@ void registration_describe(const struct registration *r, const struct reply *rep
 
 uint32_t registration_renew_timeout_s(const struct registration *r)
 {
-    return (uint32_t)number_or(r->renew_timeout, UINT32_MAX, 0);
+    return (uint32_t)number_or(registration_value(r, ATTRIBUTE_RENEW_TIMEOUT), UINT32_MAX, 0);
 }
 
 bool registration_url_note(const char *service, char out[URL_NOTE_MAX])
@@ -167,11 +173,10 @@ void registration_comment_on_name(const struct registration *r, bool is_json)
 
 void registration_add_renew_timeout(struct registration *r)
 {
-    if (r->renew_timeout != NULL)
+    if (registration_value(r, ATTRIBUTE_RENEW_TIMEOUT) != NULL)
         return;
-    r->renew_timeout = RENEW_TIMEOUT_DEFAULT;
     r->options[r->n_options++] = attribute_table[ATTRIBUTE_RENEW_TIMEOUT].keyword;
-    r->options[r->n_options++] = r->renew_timeout;
+    r->options[r->n_options++] = RENEW_TIMEOUT_DEFAULT;
 }
 
 size_t registration_argv(const struct registration *r, const char *holder, const char **argv)

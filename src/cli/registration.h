@@ -33,7 +33,6 @@ struct registration {
     char port_number[PORT_TEXT_SIZE]; /* likewise */
     bool is_udp;                      /* The port takes UDP. */
     bool is_unready;                  /* CHECK_UNREADY replaces the checks. */
-    const char *renew_timeout;        /* the value of --renew-timeout, or NULL */
     const char *holder;               /* the value of --holder, which is not in `options`, or NULL */
     size_t n_options;
     const char *options[CLIENT_ARGS_MAX]; /* REGISTER arguments after the port; values point into argv */
@@ -54,6 +53,8 @@ enum registered_as { REGISTERED_ONCE, REGISTERED_FIRST, REGISTERED_AGAIN }; /* T
 /* Appends a line about the reply to REGISTER, which must be a list of at least three items. */
 void registration_describe(const struct registration *r, const struct reply *reply, bool is_json, enum registered_as as,
                            struct buf *out);
+/* Returns the value of an option that takes one, or NULL if it was not given. */
+const char *registration_value(const struct registration *r, enum attribute_id id);
 /* Returns the RENEW_TIMEOUT, or 0 if there is none or the server will reject it. */
 uint32_t registration_renew_timeout_s(const struct registration *r);
 #define URL_NOTE_MAX 256

@@ -340,6 +340,8 @@ int cli_cmd_run(struct cli *cli, struct args *a)
     registration_add_renew_timeout(&r.registration);
     keepalive_init(&r.keepalive, cli, &r.registration, stderr); /* stdout belongs to the child */
     r.keepalive.retries_all_errors = true;
+    if (registration_value(&r.registration, ATTRIBUTE_STATED_ID) == NULL)
+        r.keepalive.stated_id = registration_value(&r.registration, ATTRIBUTE_ID);
     if (r.registration.address != NULL || find_local_address(&r))
         (void)keepalive_step(&r.keepalive); /* The program may resolve its own name first. */
     status = child_start(&r.child, a->operands);

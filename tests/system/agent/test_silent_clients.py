@@ -237,6 +237,21 @@ def test_the_alert_names_a_host_that_also_has_other_clients_even_after_a_restart
     stays(lambda: reasons()[0].endswith("on app1"), 7)
 
 
+@pytest.mark.extended
+def test_a_member_under_run_keeps_its_name_while_it_is_cut_off_and_listens(site):
+    backend = site.listen(A, 80)
+    site.keep(B, "db", B, 80)
+    with site.hosts[A]:
+        site.stack.enter_context(CliProcess(site.server, *site.client_options, "run", "--service", "db", "--port", 80,
+                                            "--address", A, "--id", "m1", "--", "sleep", 600))
+    wait_until(lambda: site.serves(db=[A, B]))
+    site.block(A)
+    stays(lambda: site.resolves("m1.db") == [A], LEASE_S + 4)
+    assert site.serves(db=[B])
+    backend.close()
+    wait_until(lambda: not site.resolves("m1.db"))
+
+
 def test_a_dead_agent_raises_an_alert_beside_a_live_client(server, start_agent, tmp_path):
     s = server(options={"registry.lease_default": "4s"})
     with listener() as sock, CliProcess(s, "register", "--keep", "live", "127.0.0.2", 80) as client:
