@@ -116,7 +116,6 @@ reload_resolved() {
 
 # Reloads systemd-resolved only if its settings change. when_changed would also reload where it finds no stamp.
 update_resolved_drop_in() {
-    print_resolved_drop_in >"$tmp/drop-in"
     diff -I '^#' "$tmp/drop-in" $resolved_drop_in >/dev/null 2>&1 || touch "$resolved_needs_reload"
     put $resolved_drop_in 644 <"$tmp/drop-in"
     [ -e "$resolved_needs_reload" ] || return 0
@@ -125,14 +124,18 @@ update_resolved_drop_in() {
 }
 
 configure_resolved() {
-    if has_several_sources; then
+    local is_changed=''
+    print_resolved_drop_in >"$tmp/drop-in"
+    cmp -s "$tmp/drop-in" $resolved_drop_in || is_changed=yes
+    if grep -q 'links visible$' "$tmp/drop-in"; then
         restore_networkd_servers
         update_resolved_drop_in
     else
         update_resolved_drop_in
         hide_networkd_servers
     fi
-    quietly systemctl try-reload-or-restart "$resolver_unit" # It would notice the marked lines only after a while.
+    # The local resolver would notice the marked lines only after a while.
+    [ -z "$is_changed" ] || quietly systemctl try-reload-or-restart "$resolver_unit"
 }
 
 # Fails if the host's sources have changed since configure_resolved.
