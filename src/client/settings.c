@@ -120,7 +120,8 @@ static bool find_credential(char path[PATH_BYTES + 1])
 static bool offer_token(struct client_settings *s, struct client_options *o, const char *path)
 {
     if (access(path, R_OK) != 0 && errno == EACCES) {
-        snprintf(s->token_note, sizeof(s->token_note), "no token was sent, because this user may not read %s", path);
+        snprintf(s->token_note, sizeof(s->token_note),
+                 "no token was sent, because this user may not read %s; use sudo, or a token of your own", path);
         o->token_note = s->token_note;
         return false;
     }

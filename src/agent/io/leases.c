@@ -15,6 +15,7 @@
 #include "base/xalloc.h"
 #include "client/spec_request.h"
 #include "model/registry/check.h"
+#include "platform/sys/sd_notify.h"
 
 #define RETAIN_MS        300000 /* how long a container of an earlier agent is renewed without its engine */
 #define PROBE_TIMEOUT_MS 100    /* The container is on this host. */
@@ -33,6 +34,7 @@ struct agent_lease {
     struct instance_spec *spec;         /* counted; what this agent has last wanted, or NULL */
     uint64_t reports_hash;              /* of the reports that were last seen */
     uint64_t refusal_hash;              /* of the error that was last logged, or 0 after a success */
+    struct buf refusal;                 /* that error and its remedy, as a line for sd_notify */
     bool is_suspect;                    /* An earlier agent has left it critical or drained. */
     bool is_announced;                  /* Its registration has been logged. */
     bool owes_stated_id;                /* It was registered without it, for a server of 1.2. */
@@ -54,6 +56,7 @@ static void lease_free(struct leases *l, struct agent_lease *a)
     map_remove(&l->by_key, &a->node);
     list_remove(&a->lease.link);
     spec_unref(a->spec);
+    buf_fini(&a->refusal);
     free(a);
 }
 
@@ -157,10 +160,32 @@ static void refuse(struct agent_lease *a, const char *reason)
 {
     /* The rest of a message may hold numbers that change, such as the use of a quota. */
     uint64_t hash = hash_bytes(reason, strcspn(reason, "0123456789"), 0);
-    if (hash != a->refusal_hash)
-        log_event(LOG_LEVEL_ERROR, "instance_rejected", "service", a->service, "id", a->lease.id, "source",
-                  source_of(a), "reason", reason, "impact", "the agent keeps trying", NULL);
+    if (hash == a->refusal_hash)
+        return;
     a->refusal_hash = hash;
+    char token[64], remedy[ERR_TEXT_MAX];
+    bool lacks_right = sscanf(reason, "NOPERM token \"%63[A-Za-z0-9._@-]", token) == 1;
+    buf_reset(&a->refusal);
+    buf_printf(&a->refusal, "STATUS=cannot register %s: %.*s", a->service, (int)strcspn(reason, "\r\n"), reason);
+    if (lacks_right) {
+        snprintf(remedy, sizeof(remedy), "on a server, run `sudo rollcall token grant %s write=%s`", token, a->service);
+        buf_printf(&a->refusal, "; %s", remedy);
+    }
+    log_event(LOG_LEVEL_ERROR, "instance_rejected", "service", a->service, "id", a->lease.id, "source", source_of(a),
+              "reason", reason, "impact", "the agent keeps trying", lacks_right ? "remedy" : NULL, remedy, NULL);
+}
+
+/* Makes one current refusal the status of the agent's unit, where `rollcall doctor` reads it. */
+static void update_status(struct leases *l)
+{
+    const char *status = "STATUS=";
+    MAP_FOR_EACH (struct agent_lease, a, &l->by_key, node)
+        if (a->item != NULL && a->refusal_hash != 0)
+            status = xbuf_cstr(&a->refusal);
+    uint64_t hash = hash_text(status, 0);
+    if (hash != l->status_hash)
+        sd_notify_send(status);
+    l->status_hash = hash;
 }
 
 /* Logs a new registration. A program from Consul expects to send the heartbeats of a TTL check to the agent. */
@@ -343,6 +368,7 @@ static int set_goals(struct lease_client *c, bool is_renewal, struct err *e)
         a->lease.has_new_spec |= a->owes_stated_id && client_may_use(&c->client, FEATURE_STATED_ID);
         a->lease.goal = a->item != NULL ? update_wanted(a) : goal_of_unwanted(l, a, is_renewal);
     }
+    update_status(l);
     return 0;
 }
 

@@ -16,6 +16,7 @@ struct leases {
     char surveyed[AGENT_SUFFIX_LEN + 1]; /* the suffix whose instances have been listed */
     uint64_t n_crashes_seen;             /* manifest_crashes.n_added of the previous manifest */
     uint64_t probing_ms;                 /* spent in this round */
+    uint64_t status_hash;                /* of the status that systemd has */
 };
 
 /* The last two arguments are those of lease_client_init. */

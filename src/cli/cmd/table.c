@@ -280,15 +280,16 @@ const struct cli_command cli_commands[] = {
     },
     {
         .name = "token",
-        .usage = "create [OPTIONS] NAME RIGHTS... | list | revoke [--purge] NAME",
+        .usage = "create [OPTIONS] NAME RIGHTS... | grant NAME RIGHT | list | revoke [--purge] NAME",
         .summary = "create, list or revoke access tokens",
-        .details = "RIGHTS are read=SERVICES, write=SERVICES or admin. SERVICES is a list of names or prefixes, such\n"
-                   "as 'web,api-*'. Changes take effect at all nodes within a second.\n"
-                   "The first token closes an open server. It must be an admin token, and root creates it on the\n"
-                   "server's host.\n"
-                   "storage_quota=SIZE (default: 96m) and rate_quota=SIZE (per second, default: 100k) change its\n"
-                   "quotas.\n"
-                   "`rollcall status tokens` shows what each token uses.\n",
+        .details =
+            "RIGHTS are read=SERVICES, write=SERVICES or admin. SERVICES is a list of names or prefixes, such\n"
+            "as 'web,api-*'. grant adds one right to a token. Changes take effect at all nodes within a second.\n"
+            "The first token closes an open server. It must be an admin token, and root creates it on the\n"
+            "server's host.\n"
+            "storage_quota=SIZE (default: 96m) and rate_quota=SIZE (per second, default: 100k) change its\n"
+            "quotas.\n"
+            "`rollcall status tokens` shows what each token uses.\n",
         .example = "create deploy 'write=web,api-*'",
         .options = token_options,
         .run = cli_cmd_token,

@@ -1,9 +1,10 @@
-/* rollcall token: creates, lists and revokes tokens. */
+/* rollcall token: creates, lists and revokes tokens, and adds to their rights. */
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
 #include "base/duration.h"
+#include "base/text/cstr.h"
 #include "base/xalloc.h"
 #include "model/access/access.h"
 #include "cli/cmd/table.h"
@@ -98,19 +99,20 @@ static int list(struct cli *cli)
 
 /* What the list of tokens says about one name. */
 struct name_facts {
-    bool is_stored, is_configured;
+    const struct reply *stored; /* points into the list, or is NULL */
+    bool is_configured;
     bool is_admin;        /* The stored token is a valid admin token. */
     bool has_other_admin; /* Another valid token is one. */
 };
 
 static struct name_facts facts_about(const char *name, const struct reply *tokens)
 {
-    struct name_facts facts = {.is_stored = false};
+    struct name_facts facts = {.stored = NULL};
     for (size_t i = 0; i < tokens->n; i++) {
         const struct reply *token = &tokens->items[i];
         bool has_name = strcmp(reply_field_text(token, "name", ""), name) == 0;
         if (has_name && is_stored(token)) {
-            facts.is_stored = true;
+            facts.stored = token;
             facts.is_admin = token_is_valid_admin(token);
         } else {
             facts.is_configured |= has_name;
@@ -175,8 +177,9 @@ static int revoke_stored(struct cli *cli, const struct token_args *args)
     if (status != CLI_OK)
         return status;
     const struct name_facts facts = facts_about(args->name, &reply);
+    bool is_only_configured = facts.is_configured && facts.stored == NULL;
     reply_fini(&reply);
-    if (facts.is_configured && !facts.is_stored)
+    if (is_only_configured)
         return fail_configured(args->name);
     status = confirm_last_admin(args, &facts);
     if (status != CLI_OK)
@@ -224,6 +227,46 @@ static int create(struct cli *cli, const struct args *a, struct token_args *args
     return status;
 }
 
+/* ── grant ── */
+
+/* Stores the token again with the same secret. The server refuses that if the secret has been ended meanwhile. */
+static int add_right(struct cli *cli, const char *name, const struct reply *token, const char *right)
+{
+    char rights[TOKEN_RIGHTS_MAX + 1], *rest = rights;
+    CSTR_COPY(rights, reply_field_text(token, "rights", ""));
+    struct buf all = {0};
+    for (const char *word; (word = strsep(&rest, " ")) != NULL;)
+        if (strcmp(word, right) != 0)
+            buf_printf(&all, "%s ", word);
+    buf_puts(&all, right);
+    const char *const argv[] = {"TOKEN", "REPLACE", name, reply_field_text(token, "hash", ""), xbuf_cstr(&all)};
+    struct reply reply;
+    int status = cli_request(cli, argv, 5, REPLY_TEXT, &reply);
+    if (status == CLI_OK) {
+        reply_fini(&reply);
+        cli_fail(CLI_OK, "%s now has the rights %s", name, buf_cstr(&all));
+    }
+    buf_fini(&all);
+    return status;
+}
+
+static int grant(struct cli *cli, const char *name, const char *right)
+{
+    struct reply tokens;
+    int status = cli_request(cli, (const char *const[]){"TOKEN", "LIST", "HASHES"}, 3, REPLY_LIST, &tokens);
+    if (status != CLI_OK)
+        return status;
+    const struct name_facts facts = facts_about(name, &tokens);
+    if (facts.is_configured)
+        status = cli_fail(CLI_REFUSED, "\"%s\" is in the server's token file; add %s there and reload", name, right);
+    else if (facts.stored == NULL || reply_field_is_true(facts.stored, "revoked"))
+        status = cli_fail(CLI_REFUSED, "no valid token \"%s\"; `rollcall token list` shows the names", name);
+    else
+        status = add_right(cli, name, facts.stored, right);
+    reply_fini(&tokens);
+    return status;
+}
+
 /* ── the command line ── */
 
 static const struct synonyms operation_synonyms[] = {
@@ -267,6 +310,9 @@ int cli_cmd_token(struct cli *cli, struct args *a)
         return cli_usage(cli, "--file, --output and --replace apply only to create");
     if (strcmp(operation, "list") == 0)
         return a->n_operands == 1 ? list(cli) : cli_usage(cli, "list takes no argument");
+    if (strcmp(operation, "grant") == 0)
+        return a->n_operands == 3 ? grant(cli, args.name, a->operands[2])
+                                  : cli_usage(cli, "grant needs a name and a right");
     if (strcmp(operation, "revoke") == 0)
         return a->n_operands == 2 ? revoke_stored(cli, &args) : cli_usage(cli, "revoke needs one name");
     for (const struct synonyms *row = operation_synonyms; row->meaning != NULL; row++)

@@ -62,6 +62,18 @@ static void check_names(struct doctor *d, const struct reply *services, const ch
         doctor_report(d, DOCTOR_OK, "%s", note);
 }
 
+/* An instance that the server has refused is known only to the agent; see update_status in agent/io/leases.c. */
+static void check_agent(struct doctor *d)
+{
+    char status[3 * ERR_TEXT_MAX];
+    FILE *f = popen("systemctl show --value -p StatusText rollcall-agent 2>/dev/null", "re");
+    if (f == NULL)
+        return;
+    if (fgets(status, sizeof(status), f) != NULL && status[0] != '\n')
+        doctor_report(d, DOCTOR_WARNING, "the agent %.*s", (int)strcspn(status, "\n"), status);
+    pclose(f);
+}
+
 void doctor_services(struct doctor *d)
 {
     char label[DOCTOR_NAME_MAX];
@@ -69,6 +81,8 @@ void doctor_services(struct doctor *d)
     struct reply services = {.type = REPLY_NULL};
     if (d->info.len > 0)
         cli_fetch_optional(d->cli, "LIST", NULL, &services);
+    if (d->root[0] == '\0')
+        check_agent(d);
     check_health(d, &services, requested);
     check_names(d, &services, requested);
     reply_fini(&services);

@@ -97,11 +97,15 @@ report_blocked_bridge() { # BRIDGE
 
 ask_docker() { is_active docker && timeout 10 docker "$@"; } 2>/dev/null # A request would start a stopped engine.
 
+list_routed_networks() {
+    ask_docker network ls --filter driver=bridge --format '{{.Internal}} {{.ID}}' | sed -n 's/^false //p'
+}
+
 # Docker's other networks use the loopback address, if there is one. Podman's older CNI masquerades only real
 # containers, and so cannot be probed.
 list_bridges() {
     echo docker0 podman0
-    [ -e "$loopback_flag" ] || ask_docker network ls --format '{{.Internal}} {{.ID}}' | sed -n 's/^false /br-/p'
+    [ -e "$loopback_flag" ] || list_routed_networks | sed 's/^/br-/'
 }
 
 check_firewall() {
@@ -199,6 +203,37 @@ check_set_up() { # MANAGER
     fi
 }
 
+connects() { timeout 2 "${@:2}" bash -c ": <>/dev/tcp/${1/://}" 2>/dev/null; } # ENDPOINT [COMMAND...]
+
+# Prints BRIDGE ADDRESS PORT if a port of this host is open, but not to the container.
+print_if_blocked() { # ENDPOINT CONTAINER_PID
+    local source bridge enter=(nsenter --net --target "$2")
+    is_this_host "${1%:*}" && connects "$1" && ! connects "$1" "${enter[@]}" || return 0
+    source=$("${enter[@]}" ip route get "${1%:*}" 2>&1 | grep -oP 'src \K\S+') || return 0
+    bridge=$(ip route get "$source" | grep -oP 'dev \K\S+')
+    [[ ! $bridge =~ ^br-[0-9a-f]{12}$ ]] || bridge=br-+ # Compose creates its networks again under other names.
+    echo "$bridge ${1/:/ }"
+}
+
+# Docker forwards a published port for other hosts, but a container's connection passes the host's input rules.
+check_published_ports() {
+    local endpoints network pid each bridge port
+    [ $EUID -eq 0 ] && is_active docker && is_active rollcall-agent || return 0
+    endpoints=$(timeout 10 rollcall agent --dry-run 2>/dev/null |
+        awk '/  container / && $3 ~ /^[0-9.]+:/ && $3 !~ /^127/ { print $3 }') || :
+    for network in $(list_routed_networks); do
+        pid=$(ask_docker inspect -f '{{.State.Pid}}' "$(ask_docker ps -q -f "network=$network" | sed 1q)") || continue
+        for each in $endpoints; do
+            print_if_blocked "$each" "$pid" &
+        done
+        wait
+    done | sort -u | while read -r bridge each port; do
+        report warning "containers on $bridge cannot connect to $each:$port, which this host publishes" \
+            "The firewall must accept that as input. With ufw, run:" \
+            "  sudo ufw prepend allow in on $bridge to $each port $port proto tcp"
+    done
+}
+
 command_check() {
     local manager
     check_operands 0 0
@@ -208,6 +243,7 @@ command_check() {
         check_set_up "$manager"
         check_prerequisites "$manager"
         check_firewall
+        check_published_ports
         check_effects "$manager"
     } | print_findings
 }

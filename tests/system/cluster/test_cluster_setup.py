@@ -148,6 +148,14 @@ def test_a_standalone_server_gains_a_second_host_with_two_commands(boot):
     wait_until(lambda: app.resolve(a, "web") == [app.address])
     assert "0" not in answers()
 
+    a.run("install $(command -v rollcall) /run/rollcall-copy")
+    for command in "ls", "status", "doctor", "export", "register db 10.0.0.9 80", "token create t read=db":
+        assert "use sudo" in a.refusal(f"setpriv --reuid 65534 /run/rollcall-copy {command} >&2")
+
+    app.add_service("api")
+    a.run(wait_until(lambda: re.search("`sudo (.*)`", app.log("rollcall-agent")))[1])
+    wait_until(lambda: app.resolve(a, "api") == app.resolve(a, "web") == [app.address])
+
     a.run("rollcall cluster leave --yes; systemctl is-enabled rollcall-agent; systemctl is-active rollcall-agent")
     app.run("rollcall cluster leave; ! systemctl is-active rollcall-agent")
 

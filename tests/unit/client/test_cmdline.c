@@ -251,7 +251,8 @@ static void forbidden_token_is_skipped_but_a_missing_one_is_not(void **state)
     f.access_errno = EACCES;
     parse("");
     assert_null(f.cli.client.password_file);
-    assert_string_equal(f.cli.client.token_note, "no token was sent, because this user may not read /token");
+    assert_string_equal(f.cli.client.token_note,
+                        "no token was sent, because this user may not read /token; use sudo, or a token of your own");
     f.access_errno = ENOENT;
     reload("[client]\ntoken_file = /token\n");
     assert_string_equal(f.cli.client.password_file, "/token");

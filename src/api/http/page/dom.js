@@ -32,10 +32,11 @@ export function duration(ms) {
 
 export const service_link = (name, props = {}, suffix = "") => h("a", {href: `#/${encodeURIComponent(name)}`, ...props}, name + suffix)
 
-function open_dialog({title, text, yes, fields = []}) {
+function open_dialog({title, text, command = "", yes, fields = []}) {
   const dialog = $("dialog")
   setText($("dialog-title"), title)
   setText($("dialog-text"), text)
+  setText($("dialog-command"), command)
   setText($("dialog-yes"), yes ?? "Close")
   $("dialog-fields").replaceChildren(...fields.map(({label, ...props}) => h("label", {}, label, h("input", {autocomplete: "off", ...props}))))
   dialog.returnValue = ""

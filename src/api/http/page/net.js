@@ -11,8 +11,9 @@ const UNKNOWN_TOKEN = "ACL not found"
 const REFUSALS = new Map([[UNKNOWN_TOKEN, "The server does not know this token."], ["Permission denied", "Permission denied."]])
 
 // Concurrent rejected requests share a single prompt. Resolves to undefined if it is cancelled.
-async function prompt_for_token(text) {
-  pending_prompt ??= show_dialog({title: "Token", text, yes: "Use token",
+async function prompt_for_token(text, rights) {
+  const command = `sudo rollcall token create page-${Date.now().toString(36)} ${rights}` // a name can be used only once
+  pending_prompt ??= show_dialog({title: "Token", text: `${text} To create one, run this on a server:`, command, yes: "Use token",
     fields: [{name: "token", type: "password", label: "Access token (stored until this tab is closed)", required: true}]})
   const entered = await pending_prompt
   pending_prompt = null
@@ -21,7 +22,7 @@ async function prompt_for_token(text) {
 
 // Sends a request with the options of fetch. `need` tells the user which token it requires. A token that is entered
 // replaces the stored one only if the server accepts it, so a typing error does not lock the user out.
-export async function request(path, {need = "Enter a token that may read this.", ...options} = {}) {
+export async function request(path, {need = "Enter a token that may read this.", rights = "'read=*'", ...options} = {}) {
   let stored = token()
   let used = stored
   for (;;) {
@@ -34,7 +35,7 @@ export async function request(path, {need = "Enter a token that may read this.",
     if (message === UNKNOWN_TOKEN && used === token()) sessionStorage.removeItem("token") // it would block anonymous access
     const has_other_token = token() !== null && token() !== stored // another request has prompted meanwhile
     stored = token()
-    used = has_other_token ? stored : await prompt_for_token(`${REFUSALS.get(message)} ${need}`)
+    used = has_other_token ? stored : await prompt_for_token(`${REFUSALS.get(message)} ${need}`, rights)
     if (!used) throw error
   }
 }
@@ -43,8 +44,9 @@ export async function request(path, {need = "Enter a token that may read this.",
 // title "Cannot `what`" and resolves to null.
 export async function act(what, service, method, path) {
   const need = `To ${what}, you need a token with the right write=${service}.`
+  const scope = service.replace(/[^\w-].*/s, "*") // it may come from a link, and the user pastes it into a shell
   try {
-    return await (await request(path, {method, need})).json()
+    return await (await request(path, {method, need, rights: `'read=*' 'write=${scope}'`})).json()
   } catch (error) {
     let text = error.status ? error.message : "There is no response from the server. Check whether the change was made."
     if (REFUSALS.has(text)) text = `${REFUSALS.get(text)} ${need}`

@@ -4,6 +4,7 @@ import itertools
 import os
 import re
 import shutil
+import shlex
 import socket
 import subprocess
 
@@ -519,12 +520,15 @@ def test_query_box_matches_dig_and_explains_the_response(page):
     assert [line.split() for line in shown if "SRV\t0" in line] == [dug]
 
 
+CREATE = "To create one, run this on a server:"
+
+
 @pytest.fixture
 def guarded(server, chromium, tmp_path):
     """A server with access control and the service web. Its page is open, and the reader's token has been entered."""
     tokens = tmp_path / "tokens"
     tokens.write_text("operators operator-secret write=*\nteam team-secret read=* write=web\n"
-                      "reader reader-secret read=*\nshop shop-secret read=shop\n")
+                      "reader reader-secret read=*\nshop shop-secret read=shop\nroot root-secret admin\n")
     tokens.chmod(0o600)
     s = server(options={"access.tokens": tokens})
     s.call("AUTH", "operator-secret")
@@ -550,12 +554,34 @@ def test_operator_drains_and_deregisters_with_a_token(guarded):
     assert guarded.call("LIST") == []
 
 
+def test_the_prompt_has_a_command_that_creates_the_token(guarded, tmp_path):
+    b = guarded.page
+    admin = tmp_path / "admin"
+    admin.touch(0o600)
+    admin.write_text("root-secret")
+
+    def follow_prompt():
+        b.wait(lambda: b.texts("#dialog-title") == ["Token"])
+        arguments = shlex.split(b.texts("#dialog-command")[0].removeprefix("sudo rollcall "))
+        answer(b, "Token", token=guarded.cli("--token-file", admin, *arguments).stdout.strip())
+        return arguments[3:]
+
+    b.run("sessionStorage.clear()")
+    b.open("about:blank")
+    b.open(f"http://{guarded.http}/#/web")
+    assert follow_prompt() == ["read=*"]
+    b.wait(lambda: states(b) == {"web-1": "passing"})
+    b.click("[aria-label='Drain web-1']")
+    assert follow_prompt() == ["read=*", "write=web"]
+    b.wait(lambda: states(b) == {"web-1": "draining"})
+
+
 def test_operator_silences_a_service(guarded):
     b = guarded.page
     b.click("#silence")
     answer(b, "Silence web?", duration="soon")
     assert answer(b, "Token", token="team-secret") == \
-        "Permission denied. To silence web, you need a token with the right write=web."
+        f"Permission denied. To silence web, you need a token with the right write=web. {CREATE}"
     assert answer(b, "Cannot silence web").startswith('invalid duration "soon"')
     b.click("#silence")
     answer(b, "Silence web?", duration="2h", note="<a> & b+c")
@@ -579,9 +605,9 @@ def test_operator_drains_a_host(guarded):
     b.click("[href='#hosts']")
     drain()
     answer(b, "Token", token="mistyped")
-    b.wait(lambda: b.texts("#dialog-text") == [f"The server does not know this token. {need}"])
+    b.wait(lambda: b.texts("#dialog-text") == [f"The server does not know this token. {need} {CREATE}"])
     answer(b, "Token", token="team-secret")
-    b.wait(lambda: b.texts("#dialog-text") == [f"Permission denied. {need}"])
+    b.wait(lambda: b.texts("#dialog-text") == [f"Permission denied. {need} {CREATE}"])
     b.click("#dialog-no")
     assert answer(b, "Cannot drain 10.0.0.5") == f"Permission denied. {need}"
     assert b.run("return sessionStorage.token") == "reader-secret" and guarded.call("OVERRIDE") == []

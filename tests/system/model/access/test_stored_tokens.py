@@ -299,3 +299,20 @@ def test_demoting_the_last_admin_needs_confirmation(server, tmp_path):
     done = admin.cli(s, "token", "create", "boss", "read=*", "--replace", stdin="n\n", check=False)
     assert done.returncode == 1 and "last admin token" in done.stderr and is_valid(s, admin.secret)
     assert is_valid(s, admin.cli(s, "token", "create", "boss", "admin", "--replace", stdin="").stdout.strip())
+
+
+def test_grant_adds_one_right_and_changes_nothing_else(server, tmp_path):
+    s = server()
+    admin = Admin(s, tmp_path)
+    with login(s, admin.create(s, "shop", "read=db", "write=web")) as c:
+        c.call("REGISTER", "web", "10.0.0.5", 80, "ID", "old")
+        for _ in range(2):
+            admin.cli(s, "token", "grant", "shop", "write=api")
+        assert c.call("RENEW", "web", "old") > 0
+        assert c.call("REGISTER", "api", "10.0.0.5", 80, "ID", "new")[0] == "new"
+        assert c.call("REGISTER", "db", "10.0.0.5", 80).startswith("NOPERM")
+    admin.create(s, "gone", "read=db")
+    admin.cli(s, "token", "revoke", "gone")
+    for arguments in ["shop", "db"], ["shop"], ["gone", "write=db"], ["unknown", "write=db"]:
+        assert admin.cli(s, "token", "grant", *arguments, check=False).returncode != 0
+    assert admin.rights(s) == {"boss": "admin", "shop": "read=db write=web write=api", "gone": None}
