@@ -21,6 +21,8 @@ libclient_a_SOURCES = \
 	src/client/machine.h \
 	src/client/own_address.c \
 	src/client/own_address.h \
+	src/client/own_server.c \
+	src/client/own_server.h \
 	src/client/reply.c \
 	src/client/reply.h \
 	src/client/server_info.c \

@@ -31,6 +31,7 @@
 #include "base/text/host_port.h"
 #include "base/xalloc.h"
 #include "client/hello.h"
+#include "client/own_server.h"
 #include "model/spec/spec.h"
 #include "platform/net/tls.h"
 
@@ -126,8 +127,9 @@ static int send_all(struct client *c, const struct buf *b, struct err *e)
 struct attempt {
     struct pollfd *socket; /* borrowed; the descriptor is -1 after a failure */
     struct host_port to;   /* The host is "" for a Unix socket. */
-    struct addrinfo *addresses, *next_address;
+    struct addrinfo *addresses, *address, *next_address;
     struct tls_conn *tls;
+    bool checks_listener;
 };
 
 static void attempt_close(struct attempt *a)
@@ -160,8 +162,11 @@ static int attempt_connect(struct attempt *a, const struct sockaddr *address, so
 static int attempt_next_address(struct attempt *a, struct err *e)
 {
     int rc = ERR_IO;
-    for (; rc == ERR_IO && a->next_address != NULL; a->next_address = a->next_address->ai_next)
-        rc = attempt_connect(a, a->next_address->ai_addr, a->next_address->ai_addrlen, e);
+    for (; rc == ERR_IO && a->next_address != NULL; a->next_address = a->next_address->ai_next) {
+        a->address = a->next_address;
+        if (!a->checks_listener || own_server_check_listener(a->address, e) == 0)
+            rc = attempt_connect(a, a->address->ai_addr, a->address->ai_addrlen, e);
+    }
     return rc;
 }
 
@@ -212,6 +217,8 @@ static int attempt_continue(struct attempt *a, struct tls *tls, struct err *e)
         (void)attempt_fail(a, failure, e);
         return attempt_next_address(a, e);
     }
+    if (a->checks_listener && a->address != NULL && own_server_check_listener(a->address, e) != 0)
+        return ERR_IO; /* The listener has changed since the first check. */
     (void)setsockopt(a->socket->fd, IPPROTO_TCP, TCP_NODELAY, &one, sizeof(one));
     if (tls == NULL || a->to.host[0] == '\0')
         return 0;
@@ -316,7 +323,9 @@ bool client_servers_are_among(const char *servers, const char *listed)
 static int attempt_start(struct attempt *a, const char *server, struct err *e)
 {
     const char *path = unix_path_of(server);
-    if (path != NULL)
+    if (a->checks_listener && cstr_equal(path, CLIENT_DEFAULT_SOCKET) && access(path, F_OK) != 0)
+        server = CLIENT_DEFAULT_SERVER; /* for --dev, or a [registry] listen without the socket */
+    else if (path != NULL)
         return attempt_start_unix(a, path, e);
     if (!split_server(server, &a->to))
         return err_set(e, ERR_BADARG, "expected host:port, [v6]:port or unix:/path");
@@ -390,6 +399,8 @@ static int authenticate(struct client *c, const char *path, struct err *e)
 {
     char password[PASSWORD_MAX];
     struct reply r;
+    if (!own_server_may_send_token(c->fd, path))
+        return err_set(e, ERR_NOAUTH, "%s is only for the Unix socket; name another token with --token-file", path);
     int rc = password_read(path, password, e);
     if (rc == 0)
         rc = client_call(c, (const char *const[]){"AUTH", password}, 2, &r, e);
@@ -472,6 +483,7 @@ static int open_any(struct client *c, struct tls *tls, struct err *e)
     for (size_t i = 0; i < r.n; i++) {
         r.sockets[i].fd = -1;
         r.attempts[i].socket = &r.sockets[i];
+        r.attempts[i].checks_listener = c->options->checks_listener;
     }
     void (*on_pipe)(int) = signal(SIGPIPE, SIG_IGN);
     c->has_begun_tls = false;

@@ -36,6 +36,7 @@ struct client_options {
     uint32_t timeout_ms;  /* timeout for connecting to a server, and for each reply */
     int interrupt_fd;     /* once readable, limits waits to CLIENT_INTERRUPT_MS; -1 if unused */
     const struct client_task *task; /* borrowed, or NULL */
+    bool checks_listener;           /* see own_server_check_listener */
     /* Additions to error messages; borrowed, or NULL. */
     const char *server_file; /* the file that lists `server`, for a failed connection */
     const char *tls_note;    /* for a failed TLS handshake */

@@ -169,11 +169,22 @@ static void choose_token(struct client_settings *s, struct client_options *o, co
         o->token_note = "no token was sent, because client.conf does not list this server";
 }
 
+/* A server that the user has named, or that TLS verifies, needs no such care. */
+static void protect_root(const struct client_settings *s, struct client_options *o)
+{
+    bool is_named = s->overrides.server != NULL || variable("ROLLCALL_CONFIG") != NULL;
+    bool is_verified = o->has_tls || o->tls_ca != NULL || o->has_local_token;
+    o->checks_listener = geteuid() == 0 && !is_named && !is_verified && own_server_is_installed();
+    if (o->checks_listener && client_servers_are_among(o->server, CLIENT_DEFAULT_SERVER))
+        o->server = default_socket;
+}
+
 static void apply(struct client_settings *s, struct client_options *o, const struct client_config *file)
 {
     choose_server(s, o, file);
     choose_tls(s, o, file);
     choose_token(s, o, file);
+    protect_root(s, o);
 }
 
 int client_settings_load(struct client_settings *s, struct client_options *o, struct err *e)

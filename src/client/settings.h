@@ -4,13 +4,8 @@
 #define CLIENT_SETTINGS_H
 
 #include "client/client.h"
+#include "client/own_server.h"
 #include "platform/config/client.h"
-
-/* The tokens that `rollcall token create` makes together with a server's first one, for the clients on that host. Each
- * is in the file NAME.token, which only root can read. */
-#define LOCAL_ADMIN            "local-admin"
-#define LOCAL_AGENT            "local-agent"
-#define LOCAL_TOKEN_FILE(name) ROLLCALL_CONFIG_DIR "/" name ".token"
 
 /* What the command line and the environment set. NULL means unset. */
 struct client_overrides {

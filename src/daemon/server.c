@@ -41,13 +41,28 @@ static unsigned usable_cores(void)
 
 /* ── callbacks of the modules, the core and the event loop ── */
 
+/* While a port is taken, the retry timer of its listener keeps the self-checks running. */
+static void retry_taken_ports(struct server *s)
+{
+    char reason[ERR_TEXT_MAX];
+    struct condition c = {.subject = "API port", .severity = SEVERITY_CRITICAL};
+    const struct config_listen *taken = sockets_retry(&s->sockets, s->time->mono_ms);
+    if (taken != NULL) {
+        snprintf(reason, sizeof(reason), "another program has %s; find it with `ss -anpt`", taken->text);
+        c.reason = reason;
+    }
+    alerting_report(s->alerting, &c);
+}
+
 /* Passes an event that a module emits to all running modules. Once the initial state has arrived from etcd, first
  * restores the saved health states and ends the wait for that state. */
 static void on_module_event(void *arg, enum module_event event)
 {
     struct server *s = arg;
-    if (event == MODULE_SELF_CHECK)
+    if (event == MODULE_SELF_CHECK) {
         server_shared_self_check(s);
+        retry_taken_ports(s);
+    }
     if (event == MODULE_SYNCED) {
         server_shared_update(s); /* before the modules start to accept requests */
         server_restore_health(s);
@@ -373,6 +388,20 @@ static int make_resolver(struct server *s)
     return resolver_new(s->loop, s->host_cache, &s->resolver);
 }
 
+/* Without TLS, the other nodes would send this node's token to the program that has its port. */
+static int check_node_port(const struct server *s, struct err *e)
+{
+    const struct config *c = s->inputs->config;
+    const struct socket_list *list = &s->sockets.registry;
+    bool has_tls = c->registry.tls_cert != NULL && c->registry.tls_mode != CONFIG_TLS_ALLOW;
+    if (!s->store_vtable->is_shared || has_tls)
+        return 0;
+    for (size_t i = 0; i < list->n; i++)
+        if (list->is_taken[i] && !config_listen_is_local(&list->at[i]))
+            return err_set(e, ERR_IO, "cannot join without TLS while another program has %s", list->at[i].text);
+    return 0;
+}
+
 /* Does what may need root, and then drops the privileges. */
 static int start_privileged(struct server *s, bool replaces, struct err *e)
 {
@@ -381,6 +410,8 @@ static int start_privileged(struct server *s, bool replaces, struct err *e)
     if (rc != 0)
         return rc;
     rc = server_store_select(s);
+    if (rc == 0)
+        rc = check_node_port(s, e);
     if (rc != 0)
         return rc;
     return server_confine(s, e);

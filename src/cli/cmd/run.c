@@ -300,8 +300,10 @@ static bool find_local_address(struct run *r)
     struct client c;
     struct err e;
     const struct client_options *o = &r->cli->client;
-    const struct client_options bare = {
-        .server = o->server, .timeout_ms = o->timeout_ms, .interrupt_fd = o->interrupt_fd};
+    const struct client_options bare = {.server = o->server,
+                                        .timeout_ms = o->timeout_ms,
+                                        .interrupt_fd = o->interrupt_fd,
+                                        .checks_listener = o->checks_listener};
     client_init(&c, &bare);
     bool is_reachable = client_open_transport(&c, &e) == 0;
     if (!is_reachable)

@@ -263,11 +263,12 @@ static bool find_by_dns(struct doctor *d, bool accepts_cache)
 }
 
 /* Warns if another resolver occupies 127.0.0.1:53, which prevents rollcalld from starting with its defaults. Does
- * nothing unless the client expects the server at a 127.x address. */
+ * nothing unless the client expects the server on this host. */
 static void check_port(struct doctor *d)
 {
     struct dns_response r;
-    bool is_server_expected_here = ascii_has_prefix(d->cli->client.server, "127.");
+    bool is_server_expected_here =
+        ascii_has_prefix(d->cli->client.server, "127.") || client_uses_own_server(&d->cli->client);
     if (!is_server_expected_here)
         return;
     if (doctor_query(d, (struct dns_query){.address = "127.0.0.1", .name = ".", .type = DNS_NS}, &r, NULL) != 0)

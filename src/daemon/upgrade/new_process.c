@@ -194,6 +194,8 @@ int server_open_sockets(struct server *s, bool replaces, struct err *e)
         rc = open_listeners(s, &inherited, e);
     if (rc != 0)
         sockets_close(&s->sockets);
+    else if (!replaces)
+        sockets_reserve(&s->sockets);
     inherited_close(&inherited);
     return rc;
 }
@@ -214,6 +216,10 @@ int server_take_over(struct server *s, struct err *e)
         retire_old_process(&s->upgrade_in);
         s->lifecycle.upgrade = UPGRADE_NONE;
         sockets_own(&s->sockets);
+        /* `rollcall cluster init` pauses the server in this way, and needs the ports again. */
+        bool has_only_unix = s->sockets.http.n == 0 && s->sockets.registry.n == 1 && s->sockets.registry.at[0].is_unix;
+        if (!has_only_unix)
+            sockets_reserve(&s->sockets);
         server_pause(s, false);
     }
     old_process_listen(s);

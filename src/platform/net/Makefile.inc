@@ -1,8 +1,10 @@
-# The client also uses TLS.
+# The client also uses these.
 noinst_LIBRARIES += libnet_tls.a
 libnet_tls_a_SOURCES = \
 	src/platform/net/dial_error.c \
 	src/platform/net/dial_error.h \
+	src/platform/net/peer_user.c \
+	src/platform/net/peer_user.h \
 	src/platform/net/socket_address.h \
 	src/platform/net/tls.c \
 	src/platform/net/tls.h
@@ -44,8 +46,6 @@ libnet_a_SOURCES = \
 	src/platform/net/listen.h \
 	src/platform/net/name_servers.c \
 	src/platform/net/name_servers.h \
-	src/platform/net/peer_user.c \
-	src/platform/net/peer_user.h \
 	src/platform/net/sockets.c \
 	src/platform/net/sockets.h \
 	src/platform/net/sockopt.c \

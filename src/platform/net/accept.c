@@ -8,6 +8,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "base/io/timer.h"
+
 #define ACCEPT_BATCH 64
 #define RETRY_S      0.1
 
@@ -34,10 +36,8 @@ static void reserve_spare(struct listeners *l)
     if (l->spare_fd < 0)
         l->spare_fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
     set_accepting(l, l->spare_fd >= 0 && !l->is_paused);
-    if (l->spare_fd < 0) {
-        ev_timer_set(&l->retry_timer, RETRY_S, 0.);
-        ev_timer_start(l->loop, &l->retry_timer);
-    }
+    if (l->spare_fd < 0)
+        timer_restart(l->loop, &l->retry_timer, RETRY_S);
 }
 
 static void on_retry(struct ev_loop *loop, ev_timer *timer, int events)
@@ -74,6 +74,10 @@ static void on_client(struct ev_loop *loop, ev_io *io, int events)
         }
         if (fd < 0 && (errno == ECONNABORTED || errno == EINTR))
             continue;
+        if (fd < 0 && errno == EINVAL) { /* The socket does not listen yet, and is always readable until it does. */
+            ev_io_stop(loop, io);
+            timer_restart(loop, &l->retry_timer, RETRY_S);
+        }
         if (fd < 0)
             return;
         l->callbacks.accepted(l->callbacks.arg, fd, &from, len, at->kind);

@@ -23,7 +23,7 @@ struct listeners {
     struct ev_loop *loop;
     struct listeners_callbacks callbacks;
     struct list all;
-    ev_timer retry_timer; /* runs while spare_fd cannot be reopened */
+    ev_timer retry_timer; /* runs while spare_fd cannot be reopened, or a socket does not listen yet */
     int spare_fd;
     bool is_paused;
 };

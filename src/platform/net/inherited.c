@@ -9,6 +9,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
 
@@ -41,6 +42,24 @@ static int count_passed(void)
     return (int)number_or(getenv("LISTEN_FDS"), INT_MAX, 0);
 }
 
+/* Returns the value of an option such as SO_TYPE, or 0 on an error. */
+static int option_of(int fd, int name)
+{
+    int value = 0;
+    socklen_t len = sizeof(value);
+    (void)getsockopt(fd, SOL_SOCKET, name, &value, &len);
+    return value;
+}
+
+/* systemd keeps its copy. If the unit's user has changed, that would exclude this process too, so it is disabled. */
+static void close_reservation(int fd)
+{
+    struct stat st;
+    if (fstat(fd, &st) == 0 && st.st_uid != geteuid())
+        (void)setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int));
+    close(fd);
+}
+
 int inherited_from_systemd(struct inherited *set)
 {
     int end_fd = FIRST_FD + count_passed();
@@ -50,6 +69,10 @@ int inherited_from_systemd(struct inherited *set)
     for (int fd = FIRST_FD; fd < end_fd; fd++) {
         if (fcntl(fd, F_SETFD, FD_CLOEXEC) != 0)
             break;
+        if (option_of(fd, SO_TYPE) == SOCK_STREAM && !option_of(fd, SO_ACCEPTCONN)) {
+            close_reservation(fd);
+            continue;
+        }
         int rc = inherited_add(set, fd, SOCKET_IS_SYSTEMD);
         if (rc != 0)
             return rc;
@@ -77,16 +100,6 @@ static bool bound_address(int fd, struct config_listen *out)
     return out->is_unix;
 }
 
-/* Returns the socket's type, such as SOCK_DGRAM, or 0 on an error. */
-static int type_of(int fd)
-{
-    int type = 0;
-    socklen_t len = sizeof(type);
-    if (getsockopt(fd, SOL_SOCKET, SO_TYPE, &type, &len) != 0)
-        return 0;
-    return type;
-}
-
 static bool is_same(const struct config_listen *a, const struct config_listen *b)
 {
     if (a->is_unix != b->is_unix || a->is_v6 != b->is_v6)
@@ -101,7 +114,7 @@ int inherited_take(struct inherited *set, const struct config_listen *at, int so
 {
     for (size_t i = 0; i < set->n; i++) {
         int fd = set->sockets[i].fd;
-        if (fd < 0 || type_of(fd) != socktype)
+        if (fd < 0 || option_of(fd, SO_TYPE) != socktype)
             continue;
         struct config_listen bound;
         if (!bound_address(fd, &bound) || !is_same(&bound, at))
@@ -124,7 +137,7 @@ void inherited_close(struct inherited *set)
             continue;
         bool is_known = bound_address(fd, &bound);
         log_event(LOG_LEVEL_WARN, "socket_unused", "address", is_known ? listen_text(&bound, text) : "unknown",
-                  "protocol", type_of(fd) == SOCK_DGRAM ? "udp" : "tcp", "reason",
+                  "protocol", option_of(fd, SO_TYPE) == SOCK_DGRAM ? "udp" : "tcp", "reason",
                   "closing an inherited socket that matches no listen address in the configuration", NULL);
         close(fd);
     }

@@ -24,6 +24,7 @@
 #include <sys/un.h>
 #include <unistd.h>
 
+#include "base/log.h"
 #include "base/text/cstr.h"
 #include "platform/net/socket_address.h"
 
@@ -245,6 +246,43 @@ int listen_open(struct config_listen *at, int *fd, struct err *e)
         *fd = -1;
     }
     return rc;
+}
+
+int listen_open_reserved(struct config_listen *at, int *fd, bool *is_taken, struct err *e)
+{
+    *is_taken = open_inet(at, SOCK_STREAM, SHARED, fd) != 0 || listen(*fd, BACKLOG) != 0;
+    if (*is_taken && errno != EADDRINUSE)
+        return fail(at, SOCK_STREAM, -1, errno, e);
+    if (*is_taken)
+        log_event(LOG_LEVEL_ERROR, "port_taken", "address", at->text, "remedy", "see `ss -anpt`", NULL);
+    return 0;
+}
+
+bool listen_is_free(struct config_listen *at)
+{
+    int fd;
+    bool is_free = open_inet(at, SOCK_STREAM, SHARED, &fd) == 0;
+    listen_close(at, fd);
+    return is_free;
+}
+
+bool listen_retry(const struct config_listen *at, int fd)
+{
+    struct listen_address address;
+    listen_address(at, &address);
+    bool is_bound = bind(fd, (struct sockaddr *)&address.addr, address.len) == 0 || errno == EINVAL;
+    return is_bound && listen(fd, BACKLOG) == 0;
+}
+
+int listen_reserve(struct config_listen *at, int listener)
+{
+    int fd;
+    (void)set_int(listener, SOL_SOCKET, SO_REUSEPORT, 1); /* A listener from release 1.2 lacks it. */
+    /* With SO_REUSEADDR, a socket that does not listen would exclude nobody. */
+    if (open_inet(at, SOCK_STREAM, SHARED, &fd) == 0 && set_int(fd, SOL_SOCKET, SO_REUSEADDR, 0) == 0)
+        return fd;
+    listen_close(at, fd);
+    return -1;
 }
 
 static int set_nonblock_cloexec(int fd)

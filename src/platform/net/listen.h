@@ -24,6 +24,15 @@ char *listen_text(const struct config_listen *at, char out[LISTEN_TEXT_MAX]);
  * restrict access through its directory. Returns 0 or ERR_IO. */
 int listen_open(struct config_listen *at, int *fd, struct err *e) MUST_CHECK;
 
+/* Like listen_open, for a TCP port that may be reserved. If another program has the port, sets *is_taken, and returns 0
+ * with a socket that does not listen until listen_retry succeeds. The caller closes *fd, also on error. */
+int listen_open_reserved(struct config_listen *at, int *fd, bool *is_taken, struct err *e) MUST_CHECK;
+bool listen_is_free(struct config_listen *at);
+bool listen_retry(const struct config_listen *at, int fd);
+/* Returns a reservation for the port of `listener`, or -1. That is a bound socket that never listens. Once the listener
+ * is closed, the kernel refuses connections, but lets only this user's listen_open_reserved have the port. */
+int listen_reserve(struct config_listen *at, int listener);
+
 /* Applies the options of listen_open to an inherited socket. Returns 0 or ERR_IO, and never closes `fd`. */
 int listen_adopt(const struct config_listen *at, int socktype, int fd, struct err *e) MUST_CHECK;
 

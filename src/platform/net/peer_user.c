@@ -102,6 +102,17 @@ static bool find_socket(const struct sockaddr_storage *from, const struct sockad
     return true;
 }
 
+bool peer_listener_user(const struct sockaddr *address, socklen_t len, uid_t *out)
+{
+    struct sockaddr_storage local = {0}, no_peer = {.ss_family = address->sa_family};
+    struct inet_diag_msg found;
+    memcpy(&local, address, len);
+    if (!find_socket(&local, &no_peer, &found) || found.idiag_state != TCP_LISTEN)
+        return false;
+    *out = found.idiag_uid;
+    return true;
+}
+
 /* Returns true unless it is certain that this process does not have the socket with this inode open. */
 static bool may_be_own_socket(uint32_t inode)
 {

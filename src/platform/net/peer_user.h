@@ -3,6 +3,7 @@
 #define PLATFORM_NET_PEER_USER_H
 
 #include <stdbool.h>
+#include <sys/socket.h>
 #include <sys/types.h>
 
 #define PEER_NO_GROUP ((gid_t)-1)
@@ -16,5 +17,7 @@ struct peer_operators {
  * the group. Returns false for another host or network namespace, for a connection that may be the server's own, and
  * after any error. */
 bool peer_is_operator(int fd, const struct peer_operators *o);
+/* Gets the user whose socket listens on a TCP address of this host. Returns false if there is none, or on an error. */
+bool peer_listener_user(const struct sockaddr *address, socklen_t len, uid_t *out);
 
 #endif

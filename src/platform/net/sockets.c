@@ -8,7 +8,16 @@
 #include <unistd.h>
 
 #include "base/array.h"
+#include "base/text/cstr.h"
 #include "platform/sys/mkdir.h"
+#include "platform/sys/sd_notify.h"
+
+#define TAKEN_GRACE_MS 10000 /* The other program, such as Consul, may only be restarting. */
+
+static bool reserves_ports(void)
+{
+    return !cstr_is_empty(getenv("ROLLCALLD_RESERVE_PORTS"));
+}
 
 /* Appends a socket pair for DNS address `i`, with both descriptors set to -1. */
 static int add_pair(struct sockets *s, size_t i)
@@ -74,6 +83,8 @@ static int open_one(struct socket_list *s, size_t i, const char *user, struct in
         return listen_adopt(at, SOCK_STREAM, s->fds[i], e);
     if (at->is_unix)
         s->has_created_dir[i] = parent_dir_create(at->path, user);
+    else if (at->port != 0 && reserves_ports())
+        return listen_open_reserved(at, &s->fds[i], &s->is_taken[i], e);
     return listen_open(at, &s->fds[i], e);
 }
 
@@ -154,8 +165,56 @@ int sockets_each(const struct sockets *s, int (*each)(void *arg, int fd, enum so
     }
     for (size_t i = 0; i < ARRAY_LEN(lists); i++)
         for (size_t k = 0; rc == 0 && k < lists[i]->n; k++)
-            rc = each(arg, lists[i]->fds[k], lists[i]->origin[k]);
+            if (!lists[i]->is_taken[k])
+                rc = each(arg, lists[i]->fds[k], lists[i]->origin[k]);
     return rc;
+}
+
+static void reserve_list(struct socket_list *s)
+{
+    for (size_t i = 0; i < s->n; i++) {
+        if (s->at[i].is_unix || s->is_taken[i] || s->origin[i] == SOCKET_IS_SYSTEMD)
+            continue;
+        int fd = listen_reserve(&s->at[i], s->fds[i]);
+        sd_notify_send_fd("FDSTORE=1\nFDNAME=port\nFDPOLL=0", fd);
+        listen_close(&s->at[i], fd);
+    }
+}
+
+void sockets_reserve(struct sockets *s)
+{
+    if (!reserves_ports())
+        return;
+    sd_notify_send("FDSTOREREMOVE=1\nFDNAME=port"); /* The listeners hold the ports meanwhile. */
+    reserve_list(&s->registry);
+    reserve_list(&s->http);
+    reserve_list(&s->http_tls);
+}
+
+static void retry_one(struct socket_list *s, size_t i, uint64_t now_ms)
+{
+    if (!listen_is_free(&s->at[i]))
+        s->free_ms[i] = 0;
+    else if (s->free_ms[i] == 0)
+        s->free_ms[i] = now_ms;
+    else if (now_ms - s->free_ms[i] >= TAKEN_GRACE_MS)
+        s->is_taken[i] = !listen_retry(&s->at[i], s->fds[i]);
+}
+
+const struct config_listen *sockets_retry(struct sockets *s, uint64_t now_ms)
+{
+    struct socket_list *const lists[] = {&s->http_tls, &s->http, &s->registry};
+    const struct config_listen *taken = NULL;
+    for (size_t i = 0; i < ARRAY_LEN(lists); i++) {
+        for (size_t k = 0; k < lists[i]->n; k++) {
+            if (!lists[i]->is_taken[k])
+                continue;
+            retry_one(lists[i], k, now_ms);
+            if (lists[i]->is_taken[k])
+                taken = &lists[i]->at[k];
+        }
+    }
+    return taken;
 }
 
 void sockets_close(struct sockets *s)

@@ -14,6 +14,8 @@ struct socket_list {
     int fds[CONFIG_LIST_MAX];
     bool has_created_dir[CONFIG_LIST_MAX]; /* This process created the Unix socket's directory. */
     enum socket_origin origin[CONFIG_LIST_MAX];
+    bool is_taken[CONFIG_LIST_MAX];    /* The socket does not listen, because another program had the port. */
+    uint64_t free_ms[CONFIG_LIST_MAX]; /* monotonic time since which a taken port has been free, or 0 */
     size_t n;
 };
 
@@ -37,13 +39,18 @@ int sockets_open_list(const struct config_listen *at, size_t n, const char *user
 /* Opens the DNS sockets needed in addition to the inherited ones. They receive traffic immediately, so call this just
  * before the workers start. Returns 0 or ERR_IO. */
 int sockets_fill(struct sockets *s, struct err *e) MUST_CHECK;
+/* Replaces the reservations (listen.h) that systemd keeps until the unit is stopped, if $ROLLCALLD_RESERVE_PORTS is
+ * set. Only with that variable can a port be taken. Call it as the unit's main process. */
+void sockets_reserve(struct sockets *s);
+/* Listens on the taken ports that have stayed free for a while. Returns one that is still taken, or NULL. */
+const struct config_listen *sockets_retry(struct sockets *s, uint64_t now_ms);
 /* Closes all sockets, and removes the Unix socket files and directories that this process owns. */
 void sockets_close(struct sockets *s);
 /* Takes ownership of the inherited Unix socket files after the old process has stopped serving. */
 void sockets_own(struct sockets *s);
 /* Gives up ownership of the Unix socket files and directories, because the new process continues to use them. */
 void sockets_disown(struct sockets *s);
-/* Calls `each` for every socket. Stops at the first error and returns it. */
+/* Calls `each` for every socket whose port is not taken. Stops at the first error and returns it. */
 int sockets_each(const struct sockets *s, int (*each)(void *arg, int fd, enum socket_origin origin),
                  void *arg) MUST_CHECK;
 /* Appends the addresses as a comma-separated list, such as "127.0.0.1:53,[::1]:53". */

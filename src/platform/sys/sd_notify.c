@@ -4,6 +4,7 @@
 #include "platform/sys/sd_notify.h"
 
 #include <stddef.h>
+#include <stdint.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -13,6 +14,11 @@
 #include <unistd.h>
 
 void sd_notify_send(const char *state)
+{
+    sd_notify_send_fd(state, -1);
+}
+
+void sd_notify_send_fd(const char *state, int attached)
 {
     const char *path = getenv("NOTIFY_SOCKET");
     struct sockaddr_un un = {.sun_family = AF_UNIX};
@@ -27,7 +33,17 @@ void sd_notify_send(const char *state)
     if (fd < 0)
         return;
     socklen_t len = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(path));
-    (void)sendto(fd, state, strlen(state), MSG_NOSIGNAL, (const struct sockaddr *)&un, len);
+    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(int))] = {0};
+    struct iovec iov = {.iov_base = (void *)(uintptr_t)state, .iov_len = strlen(state)};
+    struct msghdr h = {.msg_name = &un, .msg_namelen = len, .msg_iov = &iov, .msg_iovlen = 1};
+    if (attached >= 0) {
+        h.msg_control = control;
+        h.msg_controllen = sizeof(control);
+        struct cmsghdr *c = CMSG_FIRSTHDR(&h);
+        *c = (struct cmsghdr){.cmsg_len = CMSG_LEN(sizeof(int)), .cmsg_level = SOL_SOCKET, .cmsg_type = SCM_RIGHTS};
+        memcpy(CMSG_DATA(c), &attached, sizeof(int));
+    }
+    (void)sendmsg(fd, &h, MSG_NOSIGNAL);
     close(fd);
 }
 

@@ -5,6 +5,8 @@
 /* Sends one or more state lines, such as "READY=1". Errors are ignored, because an unreachable service manager must not
  * stop the server. */
 void sd_notify_send(const char *state);
+/* Also passes the descriptor `attached`, unless it is -1. */
+void sd_notify_send_fd(const char *state, int attached);
 /* Returns the address of the service manager's socket, or NULL if there is none. */
 const char *sd_notify_socket(void);
 /* Sets the socket address. In an upgrade it comes from the old process, because systemd does not pass it to the reload

@@ -23,6 +23,7 @@ mount -t overlay -o lowerdir=/etc,upperdir=/run/upper,workdir=/run/work overlay 
 rm -rf /etc/rollcall /etc/resolv.conf && mkdir -p "$ETC" /etc/rollcall/services.d && touch "$CONFIG" /etc/resolv.conf
 for user in rollcall etcd; do id $user >/dev/null 2>&1 || useradd --system --no-log-init $user; done
 install -d -o rollcall /run/rollcall /var/lib/rollcall
+mkdir -p /run/systemd/system
 hostname "$0"
 echo booted
 sleep 1h & wait

@@ -132,6 +132,29 @@ def test_local_tokens_do_not_lock_out_a_server_that_has_lost_its_state(boot, clo
             wait_until(lambda: author_of(a, "own"))
 
 
+def test_local_tokens_never_travel_over_tcp(boot):
+    [a] = boot("a")
+    start_standalone_server(a)
+    a.run("rollcall token create admin admin --yes; ln -s $ETC/local-agent.token /run/link")
+    for file in "$ETC/local-admin.token", "/run/link":
+        assert "only for the Unix socket" in a.refusal(f"rollcall -s 127.0.0.1 --token-file {file} ls")
+        a.run(f"rollcall -s unix:/run/rollcall/rollcall.sock --token-file {file} status server")
+
+
+@pytest.mark.ipv6
+def test_root_trusts_no_other_user_on_the_port_of_its_server(boot):
+    [a] = boot("a")
+    a.run("""install $(command -v rollcalld) /run/impostor
+        setpriv --reuid 65534 --regid 65534 --clear-groups /run/impostor --dev --background \\
+            -o registry.listen=127.0.0.1:5380,[::1]:5381 &>/run/log""")
+    for settings in "", "server = [::1]:5381", "server = 127.0.0.1":
+        a.path(f"{a.etc}/client.conf").write_text(f"[client]\n{settings}\n")
+        assert "user 65534 has" in a.refusal("rollcall export --format nftables")
+        a.run("SUDO_UID=65534 rollcall status server")
+    a.run("rollcall -s 127.0.0.1 status server")
+    a.run("rmdir /run/systemd/system; rollcall status server")  # as in a container
+
+
 def test_a_standalone_server_gains_a_second_host_with_two_commands(boot):
     a, app = boot("a", "app")
     a.run("""ip link add docker0 up type bridge; ip address add 172.17.0.1/16 dev docker0
