@@ -89,10 +89,11 @@ static int restore_entry(struct registry *r, struct entry *e, const struct store
 }
 
 /* Resumes the re-registration block that DEREGISTER with HOLD has left. */
-static void restore_hold(struct registry *r, struct entry *e, uint64_t hold_ms, uint64_t now_ms)
+static void restore_hold(struct registry *r, struct entry *e, const struct store_record *rec, uint64_t now_ms)
 {
     uint64_t max_ms = r->options.lease_max_ms; /* Apply DEREGISTER's limit on HOLD to the stored value too. */
-    entry_set_block(e, now_ms + MIN(hold_ms, max_ms));
+    e->pub.hold_author = rec->drains;
+    entry_set_block(e, now_ms + MIN(rec->hold_ms, max_ms));
     entry_arm(r, e, now_ms);
 }
 
@@ -110,7 +111,7 @@ int registry_restore(struct registry *r, const struct store_record *rec, uint64_
     if (rc != 0)
         return rc;
     if (rec->spec == NULL)
-        restore_hold(r, e, rec->hold_ms, now_ms);
+        restore_hold(r, e, rec, now_ms);
     else
         rc = restore_entry(r, e, rec, now_ms, out);
     if (rc != 0)

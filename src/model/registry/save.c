@@ -36,6 +36,7 @@ static int save_holds(const struct registry *r, uint64_t now_ms, store_op_fn *ea
         const struct store_op op = {.kind = STORE_DELETE,
                                     .service = e->pub.service->name,
                                     .id = e->folded,
+                                    .drains = e->pub.hold_author,
                                     .hold_ms = e->pub.deadline_ms - now_ms,
                                     .revision = r->revision};
         rc = each(&op, arg);

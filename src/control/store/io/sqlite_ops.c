@@ -65,17 +65,26 @@ static int write_put(struct sqlite_writer *w, const char *key, const struct sqli
     return sqlite_writer_delete(w, TABLE_HOLD, key);
 }
 
+static int write_hold(struct sqlite_writer *w, const char *key, const struct sqlite_write *op)
+{
+    struct sqlite_row row = named_row(TABLE_HOLD, key, op);
+    char id[INSTANCE_ID_MAX + sizeof(" 4294967295")];
+    if (op->drains != 0) {
+        row.fields[COLUMN_ID].bytes = id;
+        row.fields[COLUMN_ID].len = (size_t)snprintf(id, sizeof(id), "%s%c%u", op->id, '\0', op->drains);
+    }
+    row.fields[HOLD_UNTIL_MS] = sqlite_integer((int64_t)(clock_wall_us() / 1000 + op->hold_ms));
+    return sqlite_writer_put(w, &row);
+}
+
 /* Deletes an instance. Blocks its re-registration for op->hold_ms or, if that is 0, deletes any existing block. */
 static int write_delete(struct sqlite_writer *w, const char *key, const struct sqlite_write *op, bool has_holds)
 {
     int code = sqlite_writer_delete(w, TABLE_INSTANCE, key);
     if (code != SQLITE_OK)
         return code;
-    if (op->hold_ms > 0) {
-        struct sqlite_row row = named_row(TABLE_HOLD, key, op);
-        row.fields[HOLD_UNTIL_MS] = sqlite_integer((int64_t)(clock_wall_us() / 1000 + op->hold_ms));
-        return sqlite_writer_put(w, &row);
-    }
+    if (op->hold_ms > 0)
+        return write_hold(w, key, op);
     if (!has_holds)
         return SQLITE_OK;
     return sqlite_writer_delete(w, TABLE_HOLD, key);

@@ -10,6 +10,7 @@
 
 #include "base/io/clock.h"
 #include "base/text/cstr.h"
+#include "base/text/number.h"
 #include "model/registry/registry.h"
 #include "model/spec/spec_text.h"
 #include "base/text/ascii.h"
@@ -153,6 +154,10 @@ static int read_hold(struct loader *l, struct store_record *rec, struct err *e)
 {
     rec->service = text_at(l->row, COLUMN_SERVICE);
     rec->id = text_at(l->row, COLUMN_ID);
+    size_t author_at = strlen(rec->id) + 1;
+    const struct sqlite_field *id = &l->row->fields[COLUMN_ID];
+    if (author_at < id->len && id->type == SQLITE_TEXT)
+        rec->drains = (uint32_t)number_or(id->bytes + author_at, UINT32_MAX, 0);
     rec->hold_ms = (uint64_t)(l->row->fields[HOLD_UNTIL_MS].number - l->now_ms);
     return 0;
 }

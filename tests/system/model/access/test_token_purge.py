@@ -2,6 +2,9 @@
 
 import json
 
+import pytest
+
+from ports import free_port
 from resp_client import Error
 from stored_tokens import Admin, is_valid, login
 from waiting import wait_until
@@ -34,6 +37,7 @@ def leave_things(admin, s):
          "SILENCE web 1h")
     send(s, app2, "REGISTER web 10.0.0.2 5 ID a TTL 0", "OVERRIDE db shared WEIGHT 3", "DRAIN db shared",
          "SILENCE web 2h")
+    return app1
 
 
 def remains(admin, s, *args):
@@ -66,16 +70,22 @@ def test_purge(server, tmp_path):
     send(s, admin.secret, "REGISTER db 10.0.0.2 2 ID gone")
 
 
-def test_authors_outlast_a_restart_except_for_holds(server, tmp_path):
-    s = server(options={"store.type": "sqlite", "store.path": "{directory}/registry.db"})
+@pytest.mark.parametrize("store, event", [("sqlite", "restart"), ("sqlite", "replace"), ("memory", "replace")])
+def test_authors_outlast_the_process(server, tmp_path, store, event):
+    path = {"store.path": "{directory}/registry.db"} if store == "sqlite" else {}
+    (tmp_path / "services").mkdir()
+    (tmp_path / "services/web.json").write_text('{"service": {"name": "www", "id": "z", "address": "10.0.0.3"}}')
+    s = server(options={"store.type": store, "registry.services_dir": str(tmp_path / "services"), **path},
+               **{what: f"127.0.0.1:{free_port()}" for what in ("dns", "registry", "http")})
     admin = Admin(s, tmp_path)
-    leave_things(admin, s)
-    s.restart()
-    check_purge(admin, s, [item for item in LEFT if item[0] != "hold"])
+    send(s, leave_things(admin, s), "DRAIN www z")
+    send(s, admin.secret, "REGISTER db 10.0.0.2 8 ID banned", "DEREGISTER db banned HOLD 1h")
+    getattr(s, event)()
+    check_purge(admin, s, [*LEFT[:2], ("drain", "www", "z"), *LEFT[2:]])
     with login(s, admin.secret) as c:
-        assert c.line("REGISTER db 10.0.0.2 2 ID gone").startswith("BLOCKED")
-        assert c.line("DEREGISTER db real RELEASE") == 0 and c.line("DEREGISTER db gone RELEASE") == 1
-    s.restart()
+        assert c.line("REGISTER db 10.0.0.2 8 ID banned").startswith("BLOCKED")
+        assert c.line("DEREGISTER db real RELEASE") == 0 and c.line("DEREGISTER db banned RELEASE") == 1
+    getattr(s, event)()
     send(s, admin.secret, "REGISTER db 10.0.0.2 2 ID gone", "RENEW db real")
 
 
@@ -83,6 +93,7 @@ def test_purge_at_another_node(cluster, tmp_path):
     first, second = cluster(nodes=2).nodes
     admin = Admin(first, tmp_path)
     leave_things(admin, first)
+    second.restart()
     send(second, admin.secret)
     check_purge(admin, second, LEFT)
     send(first, admin.secret, "LIST CONSISTENT", "REGISTER db 10.0.0.2 2 ID gone")
