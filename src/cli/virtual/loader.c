@@ -4,6 +4,7 @@
 #include "cli/virtual/loader.h"
 
 #include <errno.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -93,30 +94,67 @@ static void load_changes(struct rule_loader *l, struct virtual_entry *first, siz
     }
 }
 
-/* Replaces the table. Returns 0, or ERR_UNAVAILABLE if nft rejects even a table without addresses. */
-static int load_table(struct rule_loader *l, struct err *e)
+/* Returns whether nft accepts a new table with only these entries. */
+static bool is_acceptable(const struct virtual_table *t, struct virtual_entry *first, size_t n)
+{
+    struct virtual_table part = *t;
+    struct buf rules = {0};
+    part.entries = first;
+    part.n = n;
+    nftables_write_table(&part, &rules);
+    xbuf_check(&rules);
+    bool is_accepted = netfilter_accepts(&rules);
+    buf_fini(&rules);
+    return is_accepted;
+}
+
+/* Appends shallow copies of the entries that nft accepts to `part`. */
+static void add_acceptable(struct virtual_table *part, struct virtual_entry *first, size_t n)
+{
+    if (n > 0 && is_acceptable(part, first, n)) {
+        memcpy(part->entries + part->n, first, n * sizeof(*first));
+        part->n += n;
+    } else if (n > 1) {
+        add_acceptable(part, first, n / 2);
+        add_acceptable(part, first + n / 2, n - n / 2);
+    }
+}
+
+/* Replaces the kernel's table with `part` in one transaction, and marks the remaining entries as changed. */
+static int load_part(struct rule_loader *l, const struct virtual_table *part, struct err *e)
 {
     struct virtual_table *t = l->table;
     struct buf rules = {0};
-    nftables_write_table(t, &rules);
+    nftables_write_table(part, &rules);
     int rc = load(l, &rules, e);
-    bool is_complete = rc == 0;
-    if (!is_complete) {
-        nftables_write_base(t, &rules);
-        rc = load(l, &rules, e);
-    }
     buf_fini(&rules);
+    for (struct virtual_entry *v = t->entries; rc == 0 && v < t->entries + t->n; v++) {
+        v->is_in_kernel = part == t || virtual_find(part, &v->at) != NULL;
+        v->is_changed = !v->is_in_kernel;
+        v->has_failed &= v->is_changed;
+    }
+    return rc;
+}
+
+/* Replaces the table. An address has no rules for a moment unless it is in the first transaction, so that has as many
+ * as possible. Returns 0, or ERR_UNAVAILABLE if nft rejects even a table without addresses. */
+static int load_table(struct rule_loader *l, struct err *e)
+{
+    struct virtual_table *t = l->table;
+    struct virtual_table part = *t;
+    part.n = 0;
+    int rc = load_part(l, t, e);
+    if (rc != 0 && is_acceptable(t, t->entries, 0)) {
+        part.entries = xcalloc(t->n, sizeof(*t->entries));
+        add_acceptable(&part, t->entries, t->n);
+        while ((rc = load_part(l, &part, e)) != 0 && part.n > 0)
+            part.n /= 2;
+        free(part.entries);
+    }
     if (rc != 0)
         return rc;
     l->handle = netfilter_table_handle();
-    for (size_t i = 0; i < t->n; i++) {
-        t->entries[i].is_in_kernel = false;
-        t->entries[i].is_changed = true;
-    }
-    if (is_complete)
-        mark_loaded(t->entries, t->n);
-    else
-        load_changes(l, t->entries, t->n);
+    load_changes(l, t->entries, t->n);
     t->needs_full_load = false;
     l->has_new_routes = false;
     connections_move_untranslated(&l->connections, t);
@@ -128,6 +166,18 @@ static bool has_failed_entry(const struct virtual_table *t)
     for (size_t i = 0; i < t->n; i++)
         if (t->entries[i].has_failed)
             return true;
+    return false;
+}
+
+/* Returns whether a new table may cure a failed entry. After a change of the routes, the map of source addresses may
+ * still have a different one for a target that has returned. */
+static bool has_curable_entry(const struct virtual_table *t)
+{
+    for (struct virtual_entry *v = t->entries; v < t->entries + t->n; v++) {
+        bool is_too_large_to_try = v->n_targets > PIECE_LINES / 4;
+        if (v->has_failed && (is_too_large_to_try || is_acceptable(t, v, 1)))
+            return true;
+    }
     return false;
 }
 
@@ -160,8 +210,7 @@ void loader_apply(struct rule_loader *l)
     l->is_inherited = false;
     if (!t->needs_full_load) {
         load_changes(l, t->entries, t->n);
-        /* The map of source addresses may still have a different one for a target that has returned. */
-        t->needs_full_load = l->has_new_routes && has_failed_entry(t);
+        t->needs_full_load = l->has_new_routes && has_curable_entry(t);
     }
     int rc = t->needs_full_load ? load_table(l, &e) : 0;
     report(&l->has_load_failed, rc, &e, "the previous rules remain; retrying");

@@ -90,6 +90,14 @@ int netfilter_load(const struct buf *rules, struct err *e)
     return rc;
 }
 
+bool netfilter_accepts(const struct buf *rules)
+{
+    struct buf output = {0};
+    int rc = run_program((const char *const[]){"nft", "-c", "-f", "-", NULL}, rules, &output, NULL);
+    buf_fini(&output);
+    return rc == 0;
+}
+
 /* ── netlink ── */
 
 #define NFTABLES_MESSAGE(type) (NFNL_SUBSYS_NFTABLES << 8 | (type))

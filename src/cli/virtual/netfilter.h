@@ -17,6 +17,8 @@ struct tracked_connection {
 
 /* Runs nft with this input, which takes effect completely or not at all. Returns 0 or ERR_UNAVAILABLE. */
 int netfilter_load(const struct buf *rules, struct err *e) MUST_CHECK;
+/* Returns whether netfilter_load would succeed, and changes nothing. */
+bool netfilter_accepts(const struct buf *rules);
 /* Returns a number that changes whenever our table is created again, or 0 if there is no such table. */
 uint64_t netfilter_table_handle(void);
 /* Returns a socket that becomes readable when any nftables rule changes, or -1. The caller closes it. */

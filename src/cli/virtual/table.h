@@ -95,8 +95,6 @@ const struct rule_target *virtual_find_target(const struct virtual_entry *v, con
 
 /* Appends the input for nft that replaces the whole table in one transaction. */
 void nftables_write_table(const struct virtual_table *t, struct buf *out);
-/* Appends the input that replaces it with one that has no addresses yet. */
-void nftables_write_base(const struct virtual_table *t, struct buf *out);
 /* Appends the input that adds or updates those of `n` entries that have is_changed. That of one entry may be divided
  * into several transactions after any line but the first ten. The address leads to some of its targets in between. */
 void nftables_write_changes(const struct virtual_table *t, const struct virtual_entry *first, size_t n,

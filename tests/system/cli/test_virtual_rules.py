@@ -369,15 +369,39 @@ def test_the_rules_stay_while_nft_fails_and_catch_up_afterwards(site):
     assert site.rules.log().count("nft failed") == 1
 
 
-def test_a_service_that_nft_rejects_affects_only_itself(site):
+def reject_target(site):
+    """Makes nft reject 10.9.9.9, and append the rules after each transaction to nft.history. Returns the real nft."""
     nft = site.rules.programs / "nft"
     program = nft.resolve()
     nft.unlink()
     nft.write_text(f'''#!/bin/sh
         rules=$(/bin/cat)
         case $rules in *10.9.9.9*) echo rejected >&2; exit 1 ;; esac
-        echo "$rules" | {program} "$@"''')
+        echo "$rules" | {program} "$@" || exit
+        case $rules in *virtual*) echo $({program} list ruleset) >>{nft}.history ;; esac''')
     nft.chmod(0o755)
+    return program
+
+
+def test_a_rejected_service_interrupts_no_other_when_the_network_changes(site):
+    reject_target(site)
+    web, db = site.backend(site.a, 8001), site.backend(site.a, 8003, "TAG", "primary", service="db")
+    site.start(web)
+    site.call("REGISTER", "db", "10.9.9.9", 80, "TAG", "primary")
+    site.rules.wait_log("nft failed: rejected")
+    history = site.rules.programs / "nft.history"
+    history.write_text("")
+    site.client.run("ip", "route", "add", "192.0.2.0/24", "dev", "eth0")
+    stays(lambda: site.request() == web and site.request(DB, 5432) == db, 3)  # outlasts a retry
+    site.client.run("ip", "address", "add", "192.0.2.1/24", "dev", "eth0")
+    wait_until(lambda: "192.0.2.1" in history.read_text())
+    site.rules.wait_for(WEB, web, site.backend(site.b, 8002))
+    site.rules.stop()
+    assert all(web in rules for rules in history.read_text().splitlines())
+
+
+def test_a_service_that_nft_rejects_affects_only_itself(site):
+    nft, program = site.rules.programs / "nft", reject_target(site)
     old, db = site.backend(site.a, 8001), site.backend(site.a, 8003, "TAG", "primary", service="db")
     site.start(old)
     site.call("REGISTER", "db", "10.9.9.9", 80, "TAG", "primary")
