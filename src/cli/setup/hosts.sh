@@ -657,17 +657,22 @@ leave_etcd() {
 }
 
 # The node's files have the cluster's instances, token hashes and settings.
+# The standalone store has the tokens of the time of init, so the server admits no client until they are up to date.
 remove_node() {
     local directory
-    resume_standalone
-    [ -e "$node_config" ] || [ -e "$state/applied/node" ] || return 0
     directory=$(server_state_dir)
-    systemctl stop rollcalld
-    rm -f "$directory/snapshot-$name"-* "$directory/shared-settings-$name"
-    [ ! -e "$was_open" ] || rm -f "$directory/closed"
-    rm -f "$node_config"
-    systemctl start rollcalld
-    rm -f "$state/applied/node"
+    if [ -e "$node_config" ] || [ -e "$state/applied/node" ] || [ -e "$confirmed_tokens" ]; then
+        note_confirmed_tokens
+        systemctl stop rollcalld
+        rm -f "$directory/snapshot-$name"-* "$directory/shared-settings-$name"
+        [ ! -e "$was_open" ] || rm -f "$directory/closed"
+        [ ! -e "$confirmed_tokens" ] || configure_pause
+        rm -f "$node_config"
+        systemctl start rollcalld
+        [ ! -e "$confirmed_tokens" ] || revoke_unconfirmed_tokens
+        rm -f "$state/applied/node" "$confirmed_tokens"
+    fi
+    resume_standalone
 }
 
 # The agent stops first, so that it can still deregister its instances.
@@ -751,9 +756,7 @@ First finish with rollcall cluster ca switch and retire, or else start again wit
         step "start $unit again, which this host used before" start_unit "$unit"
     done
     conclude "$name has left the cluster.$advice"
-    if runs_node; then
-        conclude "rollcalld has its earlier registrations and tokens again, even those that the cluster has revoked."
-    fi
+    ! runs_node || conclude "rollcalld has its earlier registrations and settings again."
 }
 
 command_leave() {

@@ -51,7 +51,7 @@ store_local_tokens() {
         [ "${seen[$token]}" -eq 1 ] || token+=.${seen[$token]}
         printf '%s\n' "$secret" >"$tmp/secret"
         read -r -a rights <<<"$rights"
-        as_private_admin token create "$token" "${rights[@]}" --output "$tmp/secret" --yes &>/dev/null </dev/null ||
+        as_own_admin token create "$token" "${rights[@]}" --output "$tmp/secret" --yes &>/dev/null </dev/null ||
             say "warning: the token $token is valid only at this server; the store takes only generated secrets"
     done <"$tmp/tokens"
     say "  The store now has the tokens of $tokens. Remove [access] tokens and reload rollcalld."
@@ -100,7 +100,7 @@ share_local_settings() {
     print_sharable_settings >"$tmp/local.conf"
     [ -s "$tmp/local.conf" ] || return 0
     { as_private_admin config show 2>/dev/null && cat "$tmp/local.conf"; } >"$tmp/shared.conf"
-    quietly as_private_admin config apply "$tmp/shared.conf"
+    quietly as_own_admin config apply "$tmp/shared.conf"
     say "  Now shared, and changed with rollcall config apply: $(grep '^\[' "$tmp/local.conf" | xargs)"
 }
 

@@ -109,7 +109,8 @@ configure_node() {
     ! cmp -s "$tmp/node.conf" "$node_config" || return 0
     if [ -e "$node_config" ]; then
         cp "$node_config" "$tmp/previous.conf"
-    elif [ ! -e "$(server_state_dir)/closed" ]; then
+    elif [ ! -e "$(server_state_dir)/closed" ] && [ -z "$(setting access tokens)$(setting registry password_file)" ]
+    then
         : >"$was_open"
     fi
     put "$node_config" 644 <"$tmp/node.conf"
@@ -171,10 +172,13 @@ with_private_node() {
     rm -rf "$directory"
     install -d -m 700 -o rollcall "$directory"
     openssl rand -hex 16 | install -m 600 -o rollcall /dev/stdin "$directory/password"
+    openssl rand -hex 16 >"$tmp/own.token"
+    echo "admin-$name $(<"$tmp/own.token") admin" | install -m 600 -o rollcall /dev/stdin "$directory/tokens"
     local options=(
-        "server.state_dir=$directory" dns.listen=127.0.0.1:0 dns.dnstap= http.listen= http.tls_listen= access.tokens=
+        "server.state_dir=$directory" dns.listen=127.0.0.1:0 dns.dnstap= http.listen= http.tls_listen=
         access.closed=yes "registry.listen=unix:$directory/socket" "registry.password_file=$directory/password"
         registry.services_dir= store.type=etcd store.path= "etcd.node=$name" etcd.tls=yes etcd.import= etcd.export=
+        "access.tokens=$directory/tokens"
         "etcd.address=$(endpoint "$address" "$registry_port")" "etcd.endpoints=$(endpoint "$address" "$client_port")"
         "etcd.ca_file=$state/ca.pem" "etcd.cert_file=$state/node.pem" "etcd.key_file=$state/node.pem"
     )
@@ -190,8 +194,11 @@ with_private_node() {
 
 as_private_admin() { ask_socket "$run/private/socket" "$run/private/password" "$@"; }
 
+# Makes this server's admin the author, so that `token revoke` suspects only what init has copied from the old store.
+as_own_admin() { ask_socket "$run/private/socket" "$tmp/own.token" "$@"; }
+
 grant_own_tokens() {
-    grant_tokens as_private_admin server "$name"
+    grant_tokens as_own_admin server "$name"
     install_credentials
 }
 

@@ -23,14 +23,11 @@ ask_standalone() {
 try_pause() { replace_process && ask_paused status server; }
 try_resume() { replace_process && ! ask_paused status server; }
 
-# Replaces the server's process with one that answers DNS queries but has no clients, and so acknowledges no change that
-# the copy would lack. The file is removed at once, so that any restart ends the pause.
-pause_standalone() {
-    on_failure=resume_standalone
+configure_pause() {
     openssl rand -hex 16 | put "$pause_password" 640 rollcall
     put "$pause_config" 644 <<END
 $generated
-# If this file remains, init was interrupted. Repeat it, or run: rollcall cluster leave
+# If this file remains, a command was interrupted. Repeat it, or run: rollcall cluster leave
 [registry]
 listen = unix:$pause_socket
 password_file = $pause_password
@@ -39,6 +36,13 @@ password_file = $pause_password
 listen =
 tls_listen =
 END
+}
+
+# Replaces the server's process with one that answers DNS queries but has no clients, and so acknowledges no change that
+# the copy would lack. The file is removed at once, so that any restart ends the pause.
+pause_standalone() {
+    on_failure=resume_standalone
+    configure_pause
     retry 30 "pause rollcalld; see journalctl -u rollcalld" try_pause
     rm "$pause_config"
     is_paused=yes
@@ -240,4 +244,46 @@ hand_over_instances() {
         fi
     done
     rm "$own_instances"
+}
+
+# ── returning from the cluster ──
+
+confirmed_tokens=$state/confirmed-tokens # exists until the standalone server's tokens are up to date
+
+# Prints NAME HASH RIGHTS for each valid stored token.
+list_token_hashes() { # CLIENT
+    rm -f "$tmp/backup.json"
+    "$1" backup "$tmp/backup.json" &>/dev/null || return
+    jq -r '.tokens[]? | select(.revoked | not) | "\(.name) \(.hash) \(.rights)"' "$tmp/backup.json"
+}
+
+# A cluster that cannot be asked may have revoked any token.
+note_confirmed_tokens() {
+    [ -e "$founder" ] && [ ! -e "$was_open" ] && [ ! -e "$confirmed_tokens" ] || return 0
+    # After an interrupted init, the node may never have run.
+    [ -e "$state/applied/node" ] || [ ! -S $pause_socket ] || return 0
+    { has_quorum && list_token_hashes as_admin; } >"$tmp/confirmed" || :
+    mv "$tmp/confirmed" "$confirmed_tokens"
+}
+
+# The cluster never had the local tokens, so it could not revoke them. The password must not remain their author,
+# or `token revoke` would suspect them.
+renew_local_tokens() {
+    local replace=(token create --replace --yes --output)
+    rm -f "$etc"/local-{admin,agent}.token
+    quietly ask_paused "${replace[@]}" "$tmp/admin" local-admin admin
+    quietly ask_socket $pause_socket "$tmp/admin" "${replace[@]}" "$etc/local-agent.token" local-agent 'write=*'
+    quietly ask_socket $pause_socket "$tmp/admin" "${replace[@]}" "$etc/local-admin.token" local-admin admin
+}
+
+revoke_unconfirmed_tokens() {
+    local tokens token rest
+    renew_local_tokens
+    tokens=$(list_token_hashes ask_paused) || fail "cannot read the tokens of rollcalld; repeat the command"
+    while read -r token rest; do
+        if ! is_among "$token" 'local-admin local-agent' && ! grep -qxF -- "$token $rest" "$confirmed_tokens"; then
+            quietly ask_paused token revoke --yes -- "$token"
+            say "  Revoked the token $token, which the cluster has not confirmed."
+        fi
+    done <<<"$tokens"
 }

@@ -8,9 +8,13 @@ token_number='(\.[0-9]+)?'
 
 is_rejected() { [[ $("$@" status server 2>&1) =~ WRONGPASS|NOAUTH ]]; } # CLIENT...
 
-# list_tokens [CLIENT]: prints NAME RIGHTS for each valid token, from the oldest to the newest.
+# Prints NAME RIGHTS for each valid token, from the oldest to the newest.
 list_tokens() {
-    "${1:-as_admin}" token list --json | jq -r 'sort_by(.time_us)[] | select(.revoked | not) | "\(.name) \(.rights)"'
+    as_admin token list --json | jq -r 'sort_by(.time_us)[] | select(.revoked | not) | "\(.name) \(.rights)"'
+}
+
+list_stored_names() { # CLIENT
+    "$1" token list --json | jq -r '.[] | select(.source == "store" and (.revoked | not)) | .name'
 }
 
 # Passes the lines that begin with the name of a token of this kind. Both arguments are regular expressions.
@@ -26,7 +30,7 @@ is_token() { [ -e "$2" ] && "$1" token create "${@:3}" --output "$2" --yes &>/de
 grant() {
     local tokens token number=1
     mkdir -p "$issued"
-    tokens=$(list_tokens "$1" | cut -d ' ' -f 1)
+    tokens=$(list_stored_names "$1")
     for token in $tokens; do
         [[ $token == "$3"* && $token =~ ^$3$token_number$ ]] || continue # The first test is much faster.
         if is_token "$1" "$issued/$token.token" "$token" "${@:4}"; then

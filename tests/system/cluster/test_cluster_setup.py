@@ -183,6 +183,44 @@ def test_a_standalone_server_gains_a_second_host_with_two_commands(boot):
     app.run("rollcall cluster leave; ! systemctl is-active rollcall-agent")
 
 
+@pytest.mark.parametrize("has_quorum", [True, pytest.param(False, marks=pytest.mark.soak)])
+def test_leave_undoes_no_revocation(boot, has_quorum):
+    [a] = boot("a")
+    start_standalone_server(a)
+    a.run(f"""for name in stolen replaced kept; do rollcall token create $name admin --output /run/$name --yes; done
+        rollcall --token-file /run/stolen token create admin-a.7 admin
+        cp {a.etc}/local-admin.token /run/local
+        rollcall cluster init --yes
+        rollcall --token-file /run/stolen token create host-a.2 admin
+        rollcall token create replaced admin --replace --yes""")
+    grants = json.loads(a.run("rollcall token revoke stolen --json").stdout)["grants"]
+    assert {grant["name"] for grant in grants} - {"kept"} == {"admin-a.7", "host-a.2"}
+    if not has_quorum:
+        a.run("systemctl stop etcd")
+    assert "Revoked the token stolen" in a.run("rollcall cluster leave --yes --force").stderr
+    for name in "stolen", "replaced", "local":
+        assert "invalid password" in a.refusal(f"rollcall --token-file /run/{name} token list")
+    assert (a.attempt("rollcall --token-file /run/kept token list").returncode == 0) == has_quorum
+    assert "NOAUTH" in a.refusal("ROLLCALL_CONFIG=/dev/null rollcall ls")
+    a.run("rollcall token create next admin")
+    assert "local-" not in a.run("rollcall token revoke next").stderr
+    wait_until(lambda: author_of(a, "own") == ["local:local-agent"])
+
+
+@pytest.mark.soak
+def test_leave_does_not_open_a_server_that_had_a_token_file(boot):
+    [a] = boot("a")
+    a.run(f"""rollcall token create ops admin --file {a.etc}/tokens >/run/ops; chmod 600 /run/ops
+        chown rollcall {a.etc}/tokens
+        printf '[access]\\ntokens = {a.etc}/tokens\\n[dns]\\ndomain = lab\\n' >{a.etc}/rollcalld.conf
+        systemctl start rollcalld
+        rollcall --token-file /run/ops cluster init --yes
+        : >{a.etc}/rollcalld.conf; systemctl reload rollcalld""")
+    assert json.loads(a.run("rollcall token revoke ops --json").stdout)["grants"] == []
+    a.run("rollcall cluster leave --yes; rollcall token list")
+    assert "NOAUTH" in a.refusal("ROLLCALL_CONFIG=/dev/null rollcall ls")
+
+
 def test_init_does_not_take_a_longer_token_name_for_the_hosts_own(boot):
     [a] = boot("a")
     start_standalone_server(a, is_on_network=False)
