@@ -77,6 +77,7 @@ release: dist
 
 # systemd also searches /usr/local/lib. Packages override this with systemdunitdir=/lib/systemd/system.
 systemdunitdir = $(prefix)/lib/systemd/system
+sysusersdir = $(prefix)/lib/sysusers.d
 client_units = contrib/systemd/rollcall-virtual.service
 agent_units = contrib/systemd/rollcall-agent.service contrib/systemd/rollcall-kubernetes@.service
 server_units = \
@@ -95,12 +96,12 @@ nodist_systemdunit_DATA = $(client_units)
 if WITH_AGENT
 nodist_systemdunit_DATA += $(agent_units)
 dist_pkglibexec_SCRIPTS = contrib/rollcall-kubernetes
+dist_sysusers_DATA = contrib/systemd/rollcall-kubernetes.conf
 endif
 
 if WITH_SERVER
 nodist_systemdunit_DATA += $(server_units)
 
-sysusersdir = $(prefix)/lib/sysusers.d
 install-data-hook:
 	$(MKDIR_P) $(DESTDIR)$(sysusersdir)
 	$(INSTALL_DATA) $(srcdir)/contrib/systemd/rollcall.sysusers $(DESTDIR)$(sysusersdir)/rollcall.conf

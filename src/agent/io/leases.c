@@ -20,6 +20,7 @@
 #define RETAIN_MS        300000 /* how long a container of an earlier agent is renewed without its engine */
 #define PROBE_TIMEOUT_MS 100    /* The container is on this host. */
 #define PROBE_BUDGET_MS  500    /* per round, so that probes cannot delay the other renewals much */
+#define KEEP_DIR         "/run/rollcall-keep/"
 
 struct withholding {   /* See withhold_from_older_server. */
     bool was_passing;  /* in the latest report that was sent */
@@ -326,6 +327,17 @@ static enum lease_goal update_wanted(struct agent_lease *a)
     return a->item->is_draining ? LEASE_DRAINED : LEASE_SERVED;
 }
 
+/* Returns whether the instance's file is marked as one whose instances outlast this host; see rollcall-agent(8). */
+static bool outlasts_host(const struct agent_lease *a)
+{
+    char path[sizeof(KEEP_DIR) + SOURCE_MAX];
+    const char *name = ascii_after_prefix(cstr_or_empty(source_of(a)), "file ");
+    if (name == NULL)
+        return false;
+    snprintf(path, sizeof(path), KEEP_DIR "%.*s", (int)strcspn(name, " "), name);
+    return access(path, F_OK) == 0;
+}
+
 static enum lease_goal goal_of_unwanted(struct leases *l, struct agent_lease *a, bool is_renewal)
 {
     const struct manifest *m = l->manifest;
@@ -335,7 +347,7 @@ static enum lease_goal goal_of_unwanted(struct leases *l, struct agent_lease *a,
     bool awaits_engine = is_leftover && a->is_container && m->may_lack_containers;
     if (awaits_engine && is_renewal && confirm_retention(l, a))
         return LEASE_KEPT;
-    if (awaits_engine || (is_leftover && !m->is_complete))
+    if (awaits_engine || (is_leftover && !m->is_complete) || outlasts_host(a))
         return LEASE_IDLE;
     return manifest_crashes_contain(&m->crashes, a->node.hash) ? LEASE_CRASHED : LEASE_REMOVED;
 }

@@ -45,8 +45,10 @@ echo app >/etc/hostname
 
 units=/lib/systemd/system
 install -D -m 644 -t $units /mnt/contrib/systemd/*.{service,socket}
-for target in default sysinit basic; do printf '[Unit]\nDefaultDependencies=no\n' >$units/$target.target; done
-printf 'Wants=sysinit.target\nAfter=sysinit.target\n' >>$units/default.target
+for target in default sysinit basic multi-user shutdown; do
+    printf '[Unit]\nDefaultDependencies=no\n' >$units/$target.target
+done
+printf 'Wants=sysinit.target multi-user.target\nAfter=sysinit.target\n' >>$units/default.target
 printf '[Service]\nStandardOutput=append:/run/services.log\n' >/etc/systemd/system/service.d/log.conf
 install -D -t /usr/local/bin /mnt/rollcall{,-resolver}
 for program in $(sed -n 's/^ExecStart=\([^ ]*\).*/\1/p' $units/rollcall{d,-relay}.service); do

@@ -114,12 +114,14 @@ class Site:
             installed = host.path(re.search(r"^ExecStart=(\S+)", text, re.M)[1])
             installed.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(program, installed)
+        shutil.copy(source_path("contrib/systemd/rollcall-kubernetes.conf"), host.path("/root"))
+        host.run("systemd-sysusers /root/rollcall-kubernetes.conf")
         shutil.copy(Tool("kubectl").program, host.path("/usr/local/bin"))
         host.run("rm -rf /root/.kube; mkdir /root/.kube")
         shutil.copy(self.admin, host.path("/root/.kube/config"))
         shutil.copy(self.ca.pem, host.path("/root/.kube"))
         host.path(f"{host.etc}/client.conf").write_text(f"[client]\nserver = {SERVER}:5380\n")
-        host.run("systemctl start rollcall-agent")
+        host.run("systemctl enable --now rollcall-agent")
 
     def attempt_kubectl(self, *args, **kw):
         with self.lan[1]:

@@ -38,10 +38,16 @@ class Namespace:
 
     def __init__(self, site, name):
         self.site, self.name, self.unit = site, name, f"rollcall-kubernetes@{name}"
-        self.config = site.host.path(f"/etc/rollcall/kubernetes/{name}.conf")
-        self.file = site.host.path(f"/etc/rollcall/services.d/kubernetes-{name}.json")
         site.kubectl("create", "namespace", name)
         site.in_shell("\n".join(ACCESS).replace("shop", name))
+
+    @property
+    def config(self):
+        return self.site.host.path(f"/etc/rollcall/kubernetes/{self.name}.conf")
+
+    @property
+    def file(self):
+        return self.site.host.path(f"/var/lib/rollcall-kubernetes/{self.name}.json")
 
     def start(self, names):
         self.config.write_text(names)
@@ -66,8 +72,10 @@ class Namespace:
 @pytest.fixture
 def namespace(site):
     """Creates namespaces. Their units stop after the test, so the next one can use the same names in rollcall."""
-    created, log = [], site.host.path("/run/services.log")
-    log_start = len(log.read_text())
+    def log():
+        return site.host.path("/run/services.log").read_text()
+
+    created, earlier_log = [], log()
 
     def create(name=None):
         created.append(Namespace(site, name or f"n{time.monotonic_ns()}"))
@@ -75,9 +83,9 @@ def namespace(site):
 
     yield create
     for each in created:
-        each.systemctl("stop")
+        each.systemctl("disable --now")
     site.wait_addresses("web")
-    assert "level=error" not in log.read_text()[log_start:]
+    assert "level=error" not in log().removeprefix(earlier_log)
 
 
 def endpoint(address, **conditions):
@@ -293,7 +301,8 @@ def test_a_hostile_api_server_supplies_only_addresses_and_ports(site, namespace)
            "localhost", f"{C}\n", f"{C},::1", '"}],"db":["10.0.0.1:1', "$(false)", None, 7, {"check": {"args": ["id"]}}]
     extras = {"check": {"args": ["id"]}, "tags": ["primary"], "hostname": "db", "name": "db"}
     items = [endpoint_slice("app", {**endpoint(B), **extras}, *map(endpoint, bad), ports=[{**HTTP, **extras}]),
-             endpoint_slice("db", C),
+             endpoint_slice("db", C), 7, endpoint_slice("app", C, ports=[7]),
+             endpoint_slice("app", {"addresses": C}, {"addresses": [C], "conditions": 7}, {}),
              *(endpoint_slice("app", C, ports=[{"port": port}]) for port in (0, 65536, "80 x", None))]
     response = {"body": json.dumps({"kind": "EndpointSliceList", "items": items})}
     shop = serving(namespace, A)
@@ -324,8 +333,54 @@ def test_a_restart_keeps_the_pods_and_a_stop_removes_them(site, namespace):
         stays(shop.file.exists, attempt / 10)
         shop.systemctl("stop")
         assert shop.systemctl("show --value -p Result") == "success"
-        assert not list(shop.file.parent.glob(f"*{shop.name}*"))
+        assert shop.name not in site.host.run("ls -A /etc/rollcall/services.d /var/lib/rollcall-kubernetes")
     site.wait_addresses("web")
+
+
+def test_an_unusable_pod_affects_no_other(site, namespace):
+    shop = namespace()
+    shop.apply(endpoint_slice("app", A, "240.0.0.1", "254.1.1.1", "100.100.100.200", "192.0.0.192"),
+               endpoint_slice("app", "fd00:ec2::254", "fd00::", "64:ff9b::1", number=2, family="IPv6"))
+    shop.start("web app\n")
+    site.wait_addresses("web", A)
+
+
+def test_the_file_of_release_1_2_is_kept_until_a_listing_succeeds(site, namespace):
+    shop = namespace()
+    old_file = site.host.path(f"/etc/rollcall/services.d/kubernetes-{shop.name}.json")
+    old_file.write_text(json.dumps({"services": {"web": [f"{A}:8080"]}}))
+    site.host.run("chgrp -R root /etc/rollcall/kubernetes; chmod -R go= /etc/rollcall/kubernetes")
+    site.wait_addresses("web", A)
+    shop.start("")
+    stays(lambda: site.addresses("web") == {A}, 1)
+    shop.apply(endpoint_slice("app", B))
+    shop.config.write_text("web app\n")
+    site.wait_addresses("web", B)
+
+
+def test_a_reboot_keeps_only_the_live_pods_of_enabled_units(site, namespace):
+    shop, retired = serving(namespace, A, B, C), namespace()
+    retired.apply(endpoint_slice("app", D))
+    retired.start("retired app\n")
+    site.wait_addresses("retired", D)
+    retired.systemctl("disable")
+    site.host.run("systemctl start shutdown.target; ! systemctl is-active rollcall-agent")
+    site.host.power_off()
+    try:
+        assert site.addresses("retired") == set()
+        site.lan[2].run("ip", "route", "add", "unreachable", C)
+        stays(lambda: site.addresses("web") >= {A, B}, 40)  # outlasts the leases
+        site.wait_addresses("web", A, B)
+        shop.apply(endpoint_slice("app", A, E))
+    finally:
+        site.host.power_on()
+    site.lan[2].run("ip", "route", "delete", C)
+
+    def has_caught_up():
+        assert A in (addresses := site.addresses("web"))
+        return addresses == {A, E}
+    wait_until(has_caught_up)
+    assert site.addresses("retired") == set()
 
 
 def test_the_unit_is_confined(site, namespace):
@@ -334,7 +389,6 @@ def test_the_unit_is_confined(site, namespace):
     for directory in "/etc/rollcall", site.host.etc:
         site.host.run(f"touch {directory}/host.token")
         assert "No such file" in site.host.refusal(f"{inside} cat {directory}/host.token")
-    assert "Read-only" in site.host.refusal(f"{inside} touch /etc/rollcall/kubernetes/new")
     site.host.run(f"systemd-analyze security --threshold=40 {shop.unit}")
 
 

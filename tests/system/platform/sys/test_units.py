@@ -1,0 +1,65 @@
+"""What code can do that runs in the sandbox of a unit, under the real systemd."""
+
+import contextlib
+import re
+import shutil
+
+import pytest
+
+import hosts
+from source_tree import source_path
+from systemd_host import BUILD, SystemdHost
+
+pytestmark = pytest.mark.third_party
+
+
+@pytest.fixture(scope="module")
+def host(tmp_path_factory):
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    with contextlib.closing(hosts.Namespace()) as network, SystemdHost(network, tmp_path_factory.mktemp("h")) as host:
+        for name in "systemd/rollcall.sysusers", "systemd/rollcall-kubernetes.conf", "rollcall-kubernetes":
+            shutil.copy(source_path(f"contrib/{name}"), host.path("/root"))
+        unit = (BUILD / "contrib/systemd/rollcall-kubernetes@.service").read_text()
+        script = re.search(r"^ExecStart=(\S+)", unit, re.M)[1]
+        host.run(f"""systemd-sysusers /root/rollcall.sysusers /root/rollcall-kubernetes.conf
+            install -D /root/rollcall-kubernetes {script}
+            mkdir /etc/rollcall/kubernetes
+            install -D /dev/null {host.etc}/resolver/rollcalld.conf""")
+        yield host
+
+
+def run_in(host, unit, script):
+    """Runs the script in place of the unit's program, and returns its output. The unit stays active."""
+    host.path("/usr/local/bin/intruder").write_text(f"{script}\nexit 0\n")
+    drop_in = host.path(f"/etc/systemd/system/{unit}.service.d/intruder.conf")
+    drop_in.parent.mkdir(exist_ok=True)
+    drop_in.write_text("[Service]\nType=oneshot\nRemainAfterExit=yes\nRestart=no\n"
+                       "ExecStart=\nExecStart=/bin/sh /usr/local/bin/intruder\n")
+    return host.run(f": >/run/services.log; systemctl daemon-reload; systemctl restart {unit}; cat /run/services.log")
+
+
+@pytest.mark.parametrize("unit", ["rollcall-kubernetes@shop", "rollcall-virtual", "rollcall-resolver", "rollcall-relay",
+                                  "rollcalld"])
+def test_a_unit_cannot_leave_its_sandbox(host, unit):
+    output = run_in(host, unit, """
+        systemd-run true && echo ESCAPED through systemd-run
+        kill -0 1 && echo ESCAPED through a signal
+        touch /etc/rollcall/services.d/new.json && echo ESCAPED through the agent
+        touch /etc/rollcall/kubernetes/new.conf && echo ESCAPED through another namespace
+        echo finished""")
+    assert "finished" in output and "ESCAPED" not in output
+
+
+def test_the_kubernetes_unit_cannot_make_the_agent_run_a_script(host):
+    run_in(host, "rollcall-kubernetes@shop", """echo '{"service": {"name": "a", "port": 1,
+        "check": {"args": ["true"], "interval": "1s"}}}' >/etc/rollcall/services.d/kubernetes-shop.json""")
+    shutil.copy(BUILD / "rollcall-agent", host.path("/usr/local/bin"))
+    assert "does not belong to root" in host.refusal("rollcall-agent --dry-run --services /etc/rollcall/services.d")
+
+
+def test_the_unit_for_virtual_addresses_can_use_the_token_of_root(host):
+    host.run(f"""rm -rf /etc/systemd/system/rollcalld.service.d; touch {host.etc}/rollcalld.conf
+        systemctl daemon-reload; systemctl restart rollcalld
+        rollcall token create ops admin --yes; rollcall register web 192.0.2.1 80""")
+    assert "192.0.2.1" in run_in(host, "rollcall-virtual", "rollcall ls web")
