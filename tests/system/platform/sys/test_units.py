@@ -63,3 +63,12 @@ def test_the_unit_for_virtual_addresses_can_use_the_token_of_root(host):
         systemctl daemon-reload; systemctl restart rollcalld
         rollcall token create ops admin --yes; rollcall register web 192.0.2.1 80""")
     assert "192.0.2.1" in run_in(host, "rollcall-virtual", "rollcall ls web")
+
+
+def test_the_unit_for_virtual_addresses_trusts_no_impostor(host):
+    host.run(f"""systemctl stop rollcalld; rm -f {host.etc}/*.token; mkdir -p /var/lib/rollcall
+        systemd-run --unit=impostor --uid=65534 nc -lk 127.0.0.1 5380
+        until nc -z 127.0.0.1 5380; do sleep 0.1; done""")
+    output = run_in(host, "rollcall-virtual", "rollcall ls")
+    host.run("systemctl stop impostor")
+    assert "user 65534 has" in output
