@@ -79,6 +79,14 @@ def fill(s, samples):
                                "HOST_NAME", "app1", "HOST_ADDRESS", "10.0.6.254")
         client.execute_command("REPORT", "pay", "doubtful", "PASSING")
         client.execute_command("REPORT", "pay", "doubtful", "CRITICAL", "HTTP 500", "FAILURE", "error", "FAILING", 3)
+        for number in 1, 2:  # The second host is ranked behind the first, whose name it claims.
+            client.execute_command("REGISTER", "ring", f"10.0.7.{number}", "7946/udp", "ID", f"m{number}-suffix",
+                                   "STATED_ID", f"m{number}", "HOLDER", f"agent-{number}",
+                                   "HOST_NAME", "app2", "HOST_ADDRESS", f"10.0.7.{3 - number}")
+        client.execute_command("REGISTER", "ring", "10.0.7.3", 7946, "ID", "unready", "HOLDER", "run-2",
+                               "CHECK", "agent:unready")
+    with s.redis(password=(samples / "shop.token").read_text().strip()) as client:
+        client.execute_command("HOST", "@127.0.0.1", "DRAIN", "reboot", "MACHINE", 4711)
     rollcall("silence", "--note=planned", "api", "365d")
     rollcall("register", "mail", "10.0.3.1", 25, "--id=failed", "--ttl=0", "--check=ttl 1h")
     rollcall("report", "mail", "failed", "passing")

@@ -86,6 +86,15 @@ def assert_has_grades(s, samples):
     assert s.query_records(s.name("pay")) == ["10.0.6.1"]
 
 
+def assert_has_names(s, samples):
+    """The names of stated IDs, unready members and hosts, which releases 1.x lack."""
+    if samples.name.startswith("1."):
+        return
+    assert s.query_records(s.name("m2", "ring")) == ["10.0.7.2"]
+    assert s.query_records(s.name("unready", "ring")) == ["10.0.7.3"]
+    assert s.query_records(s.name("app2", "node")) == ["10.0.7.2"]
+
+
 def test_sqlite_store_and_resolver_cache(server, samples):
     (samples / "state/shared-settings").unlink()  # The settings must come from the store.
     s = start_with_state(server, samples)
@@ -93,6 +102,7 @@ def test_sqlite_store_and_resolver_cache(server, samples):
     assert_has_alerts(s, samples)
     assert_has_holders(s, samples)
     assert_has_grades(s, samples)
+    assert_has_names(s, samples)
     assert s.query_records(s.name("db")) == ["203.0.113.7"]
     assert "store_damaged" not in s.log()
 
@@ -146,6 +156,7 @@ def test_etcd(cluster, samples):
     assert_has_alerts(node, samples)
     assert_has_holders(node, samples)
     assert_has_grades(node, samples)
+    assert_has_names(node, samples)
     assert "planned" in rollcall(node, samples, "silence").stdout
 
 
