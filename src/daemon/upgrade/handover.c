@@ -1,5 +1,5 @@
 /* Abstract sockets have no permissions, so each side checks that its peer runs as root or as the same user. Another
- * local user can prevent an upgrade by binding the name first or filling the backlog, but can do no other harm. */
+ * local user can bind the name first, so a unit then uses a file in its runtime directory. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "daemon/upgrade/handover.h"
@@ -9,6 +9,7 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/time.h>
@@ -26,6 +27,30 @@ static socklen_t socket_name(const char *at, struct sockaddr_un *out)
     return (socklen_t)(offsetof(struct sockaddr_un, sun_path) + 1 + (size_t)n);
 }
 
+/* Builds the address in the unit's runtime directory. Returns false if there is none. */
+static bool socket_file(const char *at, struct sockaddr_un *out)
+{
+    const char *directory = getenv("RUNTIME_DIRECTORY");
+    *out = (struct sockaddr_un){.sun_family = AF_UNIX};
+    if (directory == NULL)
+        return false;
+    const char *slash = strrchr(at, '/');
+    int len =
+        snprintf(out->sun_path, sizeof(out->sun_path), "%s/handover-%s", directory, slash != NULL ? slash + 1 : at);
+    return (size_t)len < sizeof(out->sun_path);
+}
+
+static int bind_name_or_file(int fd, const char *at)
+{
+    struct sockaddr_un name;
+    socklen_t len = socket_name(at, &name);
+    int rc = bind(fd, (struct sockaddr *)&name, len);
+    if (rc == 0 || !socket_file(at, &name))
+        return rc;
+    (void)unlink(name.sun_path);
+    return bind(fd, (struct sockaddr *)&name, sizeof(name));
+}
+
 /* Returns true if the peer runs as root or as `self`. Stores its credentials in `peer`. */
 static bool is_peer_trusted(int fd, uid_t self, struct ucred *peer)
 {
@@ -37,12 +62,10 @@ static bool is_peer_trusted(int fd, uid_t self, struct ucred *peer)
 
 int handover_listen(const char *at)
 {
-    struct sockaddr_un name;
-    socklen_t len = socket_name(at, &name);
     int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0)
         return -1;
-    if (bind(fd, (struct sockaddr *)&name, len) != 0 || listen(fd, 1) != 0) {
+    if (bind_name_or_file(fd, at) != 0 || listen(fd, 1) != 0) {
         int error = errno;
         close(fd);
         errno = error;
@@ -71,11 +94,13 @@ static int connect_with_timeouts(int fd, const char *at)
     const struct timeval receive_timeout = {.tv_sec = RECEIVE_TIMEOUT_S};
     const struct timeval connect_timeout = {.tv_sec = CONNECT_TIMEOUT_S};
     struct sockaddr_un name;
-    socklen_t len = socket_name(at, &name);
     if (setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &receive_timeout, sizeof(receive_timeout)) != 0)
         return -1;
     if (setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &connect_timeout, sizeof(connect_timeout)) != 0)
         return -1;
+    if (socket_file(at, &name) && connect(fd, (struct sockaddr *)&name, sizeof(name)) == 0)
+        return 0;
+    socklen_t len = socket_name(at, &name);
     return connect(fd, (struct sockaddr *)&name, len);
 }
 

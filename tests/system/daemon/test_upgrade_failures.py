@@ -143,6 +143,19 @@ def test_replace_without_a_running_server_fails(server):
         s.replace("-o", f"dns.listen=127.0.0.1:{free_port()}")
 
 
+def test_a_taken_socket_name_does_not_prevent_the_upgrade_of_a_unit(server, monkeypatch, tmp_path_factory):
+    monkeypatch.setenv("RUNTIME_DIRECTORY", str(tmp_path_factory.mktemp("run")))
+    at = addresses()
+    with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as impostor:
+        impostor.bind(f"\0rollcalld/{at['dns']}")
+        s = server(**at)
+        s.call("REGISTER", "web", "10.0.0.1", 80, "ID", "a", "TTL", 0)
+        s.replace()
+    s.replace()
+    s.replace()  # The file is stale by now.
+    assert ids(s, "web") == {"a"}
+
+
 def test_incompatible_handshake_version_is_rejected(server):
     """The test relays the greeting of a real old process, with another version number."""
     s = server(**addresses())
