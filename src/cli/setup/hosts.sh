@@ -665,7 +665,10 @@ remove_node() {
         note_confirmed_tokens
         systemctl stop rollcalld
         rm -f "$directory/snapshot-$name"-* "$directory/shared-settings-$name"
-        [ ! -e "$was_open" ] || rm -f "$directory/closed"
+        if [ -e "$was_open" ]; then
+            rm -f "$directory/closed"
+            say "  As before, the server needs no token unless its configuration requires one."
+        fi
         [ ! -e "$confirmed_tokens" ] || configure_pause
         rm -f "$node_config"
         systemctl start rollcalld
@@ -744,6 +747,7 @@ First finish with rollcall cluster ca switch and retire, or else start again wit
     else
         plan_departure
     fi
+    ask_for_valid_tokens
     [ -z "$others_remain" ] || step "forget the node $name, so that it raises no alert" forget_node "$name"
     stop_services
     if [ -n "$others_remain" ]; then
@@ -756,7 +760,7 @@ First finish with rollcall cluster ca switch and retire, or else start again wit
         step "start $unit again, which this host used before" start_unit "$unit"
     done
     conclude "$name has left the cluster.$advice"
-    ! runs_node || conclude "rollcalld has its earlier registrations and settings again."
+    ! runs_node || conclude "rollcalld has its earlier registrations and settings again, and no token that was added since."
 }
 
 command_leave() {

@@ -36,6 +36,8 @@ check_invitation_output() {
     if [ -t 1 ] && [ -z "$is_dry_run" ]; then
         fail "an invitation contains secrets; pipe it to \`ssh HOST sudo rollcall cluster join\`, or to a file"
     fi
+    # The user's shell has created the file, usually readable for all.
+    [ ! -f /dev/stdout ] || [ -n "$is_dry_run" ] || chmod 600 /dev/stdout || :
 }
 
 # print_invitation KIND ROLE NAME ADDRESS: includes the files in $bundle.

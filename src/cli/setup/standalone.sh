@@ -257,12 +257,21 @@ list_token_hashes() { # CLIENT
     jq -r '.tokens[]? | select(.revoked | not) | "\(.name) \(.hash) \(.rights)"' "$tmp/backup.json"
 }
 
-# A cluster that cannot be asked may have revoked any token.
-note_confirmed_tokens() {
-    [ -e "$founder" ] && [ ! -e "$was_open" ] && [ ! -e "$confirmed_tokens" ] || return 0
+must_confirm_tokens() {
+    [ -e "$founder" ] && [ ! -e "$was_open" ] && [ ! -e "$confirmed_tokens" ] && [ -e "$node_config" ] || return 1
     # After an interrupted init, the node may never have run.
-    [ -e "$state/applied/node" ] || [ ! -S $pause_socket ] || return 0
-    { has_quorum && list_token_hashes as_admin; } >"$tmp/confirmed" || :
+    [ -e "$state/applied/node" ] || [ ! -S $pause_socket ]
+}
+
+# A cluster that cannot be asked may have revoked any token.
+ask_for_valid_tokens() {
+    must_confirm_tokens || return 0
+    { has_quorum && list_token_hashes as_admin; } >"$tmp/confirmed" ||
+        confirm "The cluster cannot say which tokens are still valid, so the standalone server will revoke all of its own."
+}
+
+note_confirmed_tokens() {
+    [ -e "$tmp/confirmed" ] || return 0
     mv "$tmp/confirmed" "$confirmed_tokens"
 }
 
@@ -276,12 +285,15 @@ renew_local_tokens() {
     quietly ask_socket $pause_socket "$tmp/admin" "${replace[@]}" "$etc/local-admin.token" local-admin admin
 }
 
+# `token grant` may have appended rights.
+is_confirmed_token() { sed 's/.*/ & /' "$confirmed_tokens" | grep -F -- " $1 " >/dev/null; }
+
 revoke_unconfirmed_tokens() {
     local tokens token rest
     renew_local_tokens
     tokens=$(list_token_hashes ask_paused) || fail "cannot read the tokens of rollcalld; repeat the command"
     while read -r token rest; do
-        if ! is_among "$token" 'local-admin local-agent' && ! grep -qxF -- "$token $rest" "$confirmed_tokens"; then
+        if ! is_among "$token" 'local-admin local-agent' && ! is_confirmed_token "$token $rest"; then
             quietly ask_paused token revoke --yes -- "$token"
             say "  Revoked the token $token, which the cluster has not confirmed."
         fi

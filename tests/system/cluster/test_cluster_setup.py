@@ -190,7 +190,11 @@ def test_leave_undoes_no_revocation(boot, has_quorum):
     a.run(f"""for name in stolen replaced kept; do rollcall token create $name admin --output /run/$name --yes; done
         rollcall --token-file /run/stolen token create admin-a.7 admin
         cp {a.etc}/local-admin.token /run/local
+        rollcall token create granted write=web --output /run/granted
         rollcall cluster init --yes
+        rollcall token grant granted write=api
+        (umask 022; rollcall cluster invite --host app --write web >/run/invitation)
+        [ $(stat -c %a /run/invitation) = 600 ] || exit
         rollcall --token-file /run/stolen token create host-a.2 admin
         rollcall token create replaced admin --replace --yes""")
     grants = json.loads(a.run("rollcall token revoke stolen --json").stdout)["grants"]
@@ -201,6 +205,7 @@ def test_leave_undoes_no_revocation(boot, has_quorum):
     for name in "stolen", "replaced", "local":
         assert "invalid password" in a.refusal(f"rollcall --token-file /run/{name} token list")
     assert (a.attempt("rollcall --token-file /run/kept token list").returncode == 0) == has_quorum
+    assert (a.attempt("rollcall --token-file /run/granted register web 10.0.0.9 80").returncode == 0) == has_quorum
     assert "NOAUTH" in a.refusal("ROLLCALL_CONFIG=/dev/null rollcall ls")
     a.run("rollcall token create next admin")
     assert "local-" not in a.run("rollcall token revoke next").stderr
