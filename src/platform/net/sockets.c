@@ -9,6 +9,7 @@
 
 #include "base/array.h"
 #include "base/text/cstr.h"
+#include "platform/net/peer_user.h"
 #include "platform/sys/mkdir.h"
 #include "platform/sys/sd_notify.h"
 
@@ -73,6 +74,19 @@ int sockets_fill(struct sockets *s, struct err *e)
     return rc;
 }
 
+/* The kernel lets one user's listeners share a reserved port, and each would get half of the connections. */
+static int open_reserved(struct socket_list *s, size_t i, struct err *e)
+{
+    struct listen_address address;
+    uid_t user;
+    listen_address(&s->at[i], &address);
+    bool is_in_use = peer_listener_user((struct sockaddr *)&address.addr, address.len, &user) && user == geteuid();
+    int rc = listen_open_reserved(&s->at[i], &s->fds[i], &s->is_taken[i], e);
+    if (rc == 0 && is_in_use && !s->is_taken[i])
+        return err_set(e, ERR_IO, "cannot listen on %s: another option or server has that address", s->at[i].text);
+    return rc;
+}
+
 /* Takes listener `i` from the inherited sockets, or else opens it. A missing directory of a Unix socket is created for
  * `user`. */
 static int open_one(struct socket_list *s, size_t i, const char *user, struct inherited *inherited, struct err *e)
@@ -84,7 +98,7 @@ static int open_one(struct socket_list *s, size_t i, const char *user, struct in
     if (at->is_unix)
         s->has_created_dir[i] = parent_dir_create(at->path, user);
     else if (at->port != 0 && reserves_ports())
-        return listen_open_reserved(at, &s->fds[i], &s->is_taken[i], e);
+        return open_reserved(s, i, e);
     return listen_open(at, &s->fds[i], e);
 }
 

@@ -69,7 +69,7 @@ def test_server_stays_disabled_until_the_operator_enables_it(host):
 
 def test_upgrade_never_disables_the_server(host):
     with name_server("127.0.0.53"):
-        configure(host)
+        assert "another program" not in configure(host)
     assert unit_state(host) == ["enabled", "active"]
     host.run("systemctl stop rollcalld")
     with name_server("127.0.0.1"):
@@ -80,5 +80,6 @@ def test_upgrade_never_disables_the_server(host):
 def test_only_the_configured_dns_port_counts(host):
     host.path(CONFIG).write_text(OTHER_PORT)
     with name_server("0.0.0.0"), socket.create_server(("127.0.0.1", 8500)):
-        assert "is disabled" not in configure(host)
+        message = configure(host)
+    assert "is disabled" not in message and "Consul, listens on 127.0.0.1:8500" in message
     wait_until(lambda: unit_state(host) == ["enabled", "active"])

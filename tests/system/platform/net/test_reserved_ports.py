@@ -7,6 +7,7 @@ import pytest
 
 from http_client import metrics
 from ports import free_port
+from rollcall_server import ServerError
 from waiting import stays, wait_until
 
 
@@ -59,6 +60,12 @@ def test_ports_of_a_dead_server_refuse_clients_and_other_listeners(server, syste
     server(registry=f"127.0.0.1:{registry}", http=f"127.0.0.1:{changed}", env=systemd.env).call("PING")
     assert systemd.ports() == {registry, changed}
     socket.create_server(("127.0.0.1", http)).close()
+
+
+def test_two_options_cannot_share_a_port(server, systemd):
+    address = f"127.0.0.1:{free_port()}"
+    with pytest.raises(ServerError, match=f"cannot listen on {address}"):
+        server(registry=address, http=address, env=systemd.env)
 
 
 def test_taken_port_raises_an_alert_and_is_tried_again(server, systemd):
