@@ -14,7 +14,7 @@ import time
 
 import cluster_faults
 import drill_judge
-from drill_site import NAMES, Site
+from drill_site import Site
 from drill_steps import CLUSTER_FAULTS, FAULTS, ORDINARY, STANDALONE_FAULTS, UNEVENTFUL, standalone
 from drill_upgrade import UPGRADES, make_old_site, upgrade
 
@@ -62,7 +62,7 @@ def report(seed, plan, starts, error, record):
         wrong = [finding for finding in own if finding.is_violation]
         lines, names = [finding.text for finding in wrong], sorted({finding.name for finding in wrong})
         if error is not None and end == math.inf:
-            lines, names = [*lines, error], names or NAMES
+            lines, names = [*lines, error], names or list(record.samples[0].working)
         if lines:
             title = f"seed {seed}, step {number + 1} ({plan[number]}):"
             violations.append("\n  ".join([title, *lines, *drill_judge.timeline(record, names, begin, end)]))

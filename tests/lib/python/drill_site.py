@@ -19,6 +19,7 @@ from certificates import ClusterCredentials, write_secret
 from cluster_failures import ETCD_ARGS
 from drill_judge import GROUP_WAIT_S, HANDOVER_S, Allowance, Record, is_paging
 from drill_observer import Observer, receive_alerts
+from fake_engine import FakeEngine
 from hosts import NETWORK, Namespace
 from local_resolver import LocalResolver
 from source_tree import source_path
@@ -39,7 +40,6 @@ SERVICES = (
     Service("queue", 8006, "run", False, 2),
     Service("mail", 8007, "run", False, 1),
 )
-NAMES = [s.name for s in SERVICES] + [f"{s.tag}.{s.name}" for s in SERVICES if s.tag]
 
 
 def backend_command(port, state_path):
@@ -54,11 +54,15 @@ class ApplicationHost:
         self.directory.mkdir()
         token = write_secret(self.directory / "token", f"{name}-secret-123")
         with site.credentials.tokens.open("a") as tokens:
-            print(name, token.read_text(), "write=" + ",".join(s.name for s in SERVICES), file=tokens)
+            print(name, token.read_text(), "write=" + ",".join(s.name for s in site.services), file=tokens)
         self.client_options = site.client_options(token)
         self.wrapper = ["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', name]
         self.client = site.client
-        self.agent = Agent(None, self.directory, *self.client_options, through=self.wrapper,
+        engine_options = []
+        if any(service.client == "container" for service in site.services):
+            self.engine = FakeEngine(site.directory / f"{name}.sock").start()
+            engine_options = ["--engine", self.engine.path]
+        self.agent = Agent(None, self.directory, *self.client_options, *engine_options, through=self.wrapper,
                            programs=os.path.dirname(self.client))
 
     def use_programs(self, directory):
@@ -72,12 +76,13 @@ class ApplicationHost:
 
 
 class Instance:
-    """A backend with its service file or its `rollcall run`."""
+    """A backend with its service file, its container or its `rollcall run`."""
 
     def __init__(self, service, host, has_tag):
         self.service, self.host, self.address, self.process = service, host, host.address, None
         self.state_path = host.directory / service.name
         self.service_file = host.directory / "services.d" / f"{service.name}.json"
+        self.container = None
         self.set_role(has_tag)
 
     def __str__(self):
@@ -112,6 +117,18 @@ class Instance:
             wait_until(self.is_listening)  # Without a check, the agent would register it too early.
             if not self.service_file.exists():
                 self.write_service_file(self.checks())
+        elif self.service.client == "container" and self.container is None:
+            self.start_container()
+
+    def start_container(self):
+        """The backend listens on all addresses, so it has both the container's port and the published one."""
+        name, port = self.service.name, self.service.port
+        labels = {"rollcall.service": name, "rollcall.id": self.host.name, "rollcall.check": self.checks()[0]}
+        if self.has_tag:
+            labels["rollcall.tags"] = self.service.tag
+        self.container = self.host.engine.run(name, labels, published=("0.0.0.0", port), starts=False)
+        self.container.port = port
+        self.container.start(listens=False)
 
     def start_stranger(self):
         """Starts a program on the instance's port that passes /health, but accepts no requests and has no client."""
@@ -154,7 +171,9 @@ class Instance:
 class Site(cluster_faults.Cluster):
     """A single server is a standalone one. `programs` is a directory with those of another release."""
 
-    def __init__(self, directory, rng, n_servers=cluster_faults.NODES, programs=None):
+    def __init__(self, directory, rng, n_servers=cluster_faults.NODES, programs=None, services=SERVICES):
+        self.services = services
+        self.names = [s.name for s in services] + [f"{s.tag}.{s.name}" for s in services if s.tag]
         self.directory, self.rng, self.record = directory, rng, Record(check_tags=("primary.db",))
         self.client = os.path.join(programs, "rollcall") if programs else os.environ["ROLLCALL"]
         addresses = [f"{NETWORK}{1 + n}" for n in range(n_servers)]
@@ -164,11 +183,11 @@ class Site(cluster_faults.Cluster):
             node.server.use_programs(programs)
         self.client_host = self.backend_host
         self.applications = [ApplicationHost(self, f"app{n}") for n in range(APPLICATION_HOSTS)]
-        self.instances = [Instance(service, host, has_tag=n == 0 and service.tag is not None) for service in SERVICES
+        self.instances = [Instance(service, host, has_tag=n == 0 and service.tag is not None) for service in services
                           for n, host in enumerate(rng.sample(self.applications, service.count))]
-        endpoints = [(host.address, service.port) for host in self.applications for service in SERVICES]
+        endpoints = [(host.address, service.port) for host in self.applications for service in services]
         resolver = LocalResolver(directory, addresses, f"{NETWORK}254", programs)
-        self.observer = Observer(self.client_host, self.nodes, NAMES, endpoints, resolver)
+        self.observer = Observer(self.client_host, self.nodes, self.names, endpoints, resolver)
 
     def options(self, store, host):
         name = f"node{host.number}"
@@ -246,5 +265,5 @@ class Site(cluster_faults.Cluster):
         self.wait_served(self.instances, 60)
         time.sleep(REST_S)
         with contextlib.suppress(AssertionError):  # The judges report a message that never comes.
-            wait_until(lambda: not any(is_paging(self.record, name, time.monotonic()) for name in NAMES),
+            wait_until(lambda: not any(is_paging(self.record, name, time.monotonic()) for name in self.names),
                        GROUP_WAIT_S + HANDOVER_S)

@@ -1,11 +1,27 @@
 """The drill's upgrades. A schedule that begins with one of these steps starts on the programs of the previous
 release, which are in ROLLCALL_TEST_OLD_RELEASE. Any other step may follow."""
 
+import asyncio
 import json
 import os
 
-from drill_site import SERVICES, Site
+from drill_observer import resolve
+from drill_site import SERVICES, Service, Site
 from drill_steps import deploy, redeploy, restart_agent_of
+from hosts import Namespace
+from local_resolver import look_up_with_glibc
+from waiting import wait_until
+
+# No deployment replaces these containers. Only one has the tag, so the judges notice if it leaves DNS.
+SHOP = Service("shop", 8008, "container", True, 3, "blue")
+
+
+def target(instance):
+    return instance.service.name, f"{instance.address}:{instance.service.port}"
+
+
+def weights_by_id(listing):
+    return {row["id"]: row.get("override_weight") for row in json.loads(listing)}
 
 
 class Decisions:
@@ -21,11 +37,14 @@ class Decisions:
             site.admin("register", "manual", site.client_host.address, "80", "--id", id, "--ttl", ttl)
         site.admin("set", "manual", "leased", "--weight", "7")
         site.admin("silence", "manual", "1h")
-        self.drained = site.rng.choice(site.select(name="db", has_tag=False))
-        self.target = "db", f"{self.drained.address}:{self.drained.service.port}"
-        site.admin("drain", "--wait", *self.target)
-        self.drained.accept([])  # The judges now count its address as dead.
-        site.instances.remove(self.drained)
+        for instance in site.select(service=SHOP):  # With unequal weights, a response would omit addresses.
+            site.admin("set", *target(instance), "--weight", "7")
+        self.container_weights = weights_by_id(site.admin("ls", "shop", "--json"))
+        self.drained = [site.rng.choice(site.select(name=name, has_tag=False)) for name in ("db", "shop")]
+        for instance in self.drained:
+            site.admin("drain", "--wait", *target(instance))
+            instance.accept([])  # The judges now count its address as dead.
+            site.instances.remove(instance)
 
     def verify(self):
         for node in self.site.nodes:
@@ -35,8 +54,10 @@ class Decisions:
         def ask(*words, token=self.site.credentials.token):
             return self.site.client_host.run(node.server.client, *self.site.client_options(token, [node]), *words)
 
-        weights = {row["id"]: row.get("override_weight") for row in json.loads(ask("ls", "manual", "--json"))}
+        weights = weights_by_id(ask("ls", "manual", "--json"))
         assert weights == {"leased": 7, "permanent": None}, f"{node.name} has {weights}"
+        weights = weights_by_id(ask("ls", "shop", "--json"))
+        assert weights == self.container_weights, f"{node.name} has {weights} instead of {self.container_weights}"
         ask("renew", "manual", "leased", token=self.tokens["kept"])
         assert "manual" in ask("silence"), f"{node.name} has lost the silence"
         assert "event=expired" not in node.server.log(), f"a lease has expired at {node.name}"
@@ -46,10 +67,11 @@ class Decisions:
             return
         raise AssertionError(f"{node.name} accepts a revoked token")
 
-    def end_drain(self):
-        self.site.instances.append(self.drained)
-        self.drained.accept(self.drained.names)
-        self.site.admin("drain", "--off", *self.target)
+    def end_drains(self):
+        for instance in self.drained:
+            self.site.instances.append(instance)
+            instance.accept(instance.names)
+            self.site.admin("drain", "--off", *target(instance))
 
 
 def upgrade_server(site, node, programs):
@@ -77,6 +99,14 @@ def upgrade_resolver(site, programs):
         server.replace()
 
 
+def wait_for_stated_id(site, instance):
+    """The old agent has ignored the label rollcall.id, which must take effect without a restart of the container."""
+    name = f"{instance.container.labels['rollcall.id']}.{instance.service.name}"
+    with site.client_host:
+        wait_until(lambda: all(asyncio.run(resolve(name, node))[2] == {instance.address} for node in site.nodes),
+                   what=f"the name {name}")
+
+
 def upgrade(site):
     """One host is upgraded too early, so that both releases of the agent meet both releases of the server. The client's
     resolver follows the first server, so in a cluster it meets both too."""
@@ -99,13 +129,34 @@ def upgrade(site):
         redeploy(site, service)
     site.settle()
     decisions.verify()
-    decisions.end_drain()
+    decisions.end_drains()
+    for instance in site.select(service=SHOP):
+        wait_for_stated_id(site, instance)
 
 
 # The name of each step, with its number of servers.
 UPGRADES = {"upgrade_standalone": 1, "upgrade_cluster": 3}
 
 
+def add_client_container(site):
+    """Lets the observer also look up names from a network namespace that cannot reach the host's loopback addresses."""
+    host, container = site.client_host, Namespace()
+    host.run("ip", "link", "add", "docker0", "up", "type", "veth", "peer", "name", "eth0", "netns",
+             f"/proc/self/fd/{container.fd}", pass_fds=[container.fd])
+    host.run("ip", "address", "add", "172.17.0.1/16", "dev", "docker0")
+    for command in ("link set lo up", "link set eth0 up", "address add 172.17.0.2/16 dev eth0",
+                    "route add default via 172.17.0.1"):
+        container.run("ip", *command.split())
+
+    def look_up(name):
+        with container:
+            return look_up_with_glibc(name)
+
+    site.observer.libraries["a container"] = look_up
+
+
 def make_old_site(directory, rng, step):
     programs = os.path.join(os.environ["ROLLCALL_TEST_OLD_RELEASE"], "1.2.0")
-    return Site(directory, rng, UPGRADES[step], programs)
+    site = Site(directory, rng, UPGRADES[step], programs, services=(*SERVICES, SHOP))
+    add_client_container(site)
+    return site
