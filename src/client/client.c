@@ -400,7 +400,8 @@ static int authenticate(struct client *c, const char *path, struct err *e)
     char password[PASSWORD_MAX];
     struct reply r;
     if (!own_server_may_send_token(c->fd, path))
-        return err_set(e, ERR_NOAUTH, "%s is only for the Unix socket; name another token with --token-file", path);
+        return err_set(e, ERR_NOAUTH,
+                       "%s is only for the Unix socket; add that to [registry] listen, or use another token", path);
     int rc = password_read(path, password, e);
     if (rc == 0)
         rc = client_call(c, (const char *const[]){"AUTH", password}, 2, &r, e);

@@ -48,7 +48,9 @@ static void retry_taken_ports(struct server *s)
     struct condition c = {.subject = "API port", .severity = SEVERITY_CRITICAL};
     const struct config_listen *taken = sockets_retry(&s->sockets, s->time->mono_ms);
     if (taken != NULL) {
-        snprintf(reason, sizeof(reason), "another program has %s; find it with `ss -anpt`", taken->text);
+        snprintf(reason, sizeof(reason),
+                 "another program has %s; find it with `ss -anpt`, and stop it or change rollcalld's option listen",
+                 taken->text);
         c.reason = reason;
     }
     alerting_report(s->alerting, &c);

@@ -14,6 +14,7 @@
 #include "agent/io/checker.h"
 #include "agent/io/directory.h"
 #include "agent/io/identity.h"
+#include "agent/io/leases.h"
 #include "agent/io/preview.h"
 #include "agent/io/uplink.h"
 #include "base/io/clock.h"
@@ -255,7 +256,7 @@ static void fetch_facts(struct agent *a, struct client *c)
  * the lease, so renewing an ID that does not exist reveals the right and changes nothing. */
 static void verify_rights(const struct manifest *m, struct client *c)
 {
-    char id[INSTANCE_ID_MAX + 1];
+    char id[INSTANCE_ID_MAX + 1], remedy[ERR_TEXT_MAX];
     snprintf(id, sizeof(id), "dry-run-%016" PRIx64, random_u64());
     for (size_t i = 0; i < m->n && c->fd >= 0; i++) {
         const char *service = m->items[i].service;
@@ -269,7 +270,8 @@ static void verify_rights(const struct manifest *m, struct client *c)
             return;
         }
         if (reply_is_error(&r, "NOPERM") || reply_is_error(&r, "NOAUTH"))
-            log_event(LOG_LEVEL_ERROR, "service_rejected", "service", service, "reason", r.text, NULL);
+            log_event(LOG_LEVEL_ERROR, "service_rejected", "service", service, "reason", r.text,
+                      leases_find_remedy(r.text, service, remedy) ? "remedy" : NULL, remedy, NULL);
         reply_fini(&r);
     }
 }

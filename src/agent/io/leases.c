@@ -164,16 +164,23 @@ static void refuse(struct agent_lease *a, const char *reason)
     if (hash == a->refusal_hash)
         return;
     a->refusal_hash = hash;
-    char token[64], remedy[ERR_TEXT_MAX];
-    bool lacks_right = sscanf(reason, "NOPERM token \"%63[A-Za-z0-9._@-]", token) == 1;
+    char remedy[ERR_TEXT_MAX];
+    bool lacks_right = leases_find_remedy(reason, a->service, remedy);
     buf_reset(&a->refusal);
     buf_printf(&a->refusal, "STATUS=cannot register %s: %.*s", a->service, (int)strcspn(reason, "\r\n"), reason);
-    if (lacks_right) {
-        snprintf(remedy, sizeof(remedy), "on a server, run `sudo rollcall token grant %s write=%s`", token, a->service);
+    if (lacks_right)
         buf_printf(&a->refusal, "; %s", remedy);
-    }
     log_event(LOG_LEVEL_ERROR, "instance_rejected", "service", a->service, "id", a->lease.id, "source", source_of(a),
               "reason", reason, "impact", "the agent keeps trying", lacks_right ? "remedy" : NULL, remedy, NULL);
+}
+
+bool leases_find_remedy(const char *error, const char *service, char out[ERR_TEXT_MAX])
+{
+    char token[64];
+    if (sscanf(error, "NOPERM token \"%63[A-Za-z0-9._@-]", token) != 1)
+        return false;
+    snprintf(out, ERR_TEXT_MAX, "on a server, run `sudo rollcall token grant %s write=%s`", token, service);
+    return true;
 }
 
 /* Makes one current refusal the status of the agent's unit, where `rollcall doctor` reads it. */

@@ -24,5 +24,7 @@ void leases_init(struct leases *l, struct client_settings *settings, const struc
 void leases_fini(struct leases *l); /* also disconnects */
 /* Takes ownership of a new manifest. */
 void leases_set_manifest(struct leases *l, struct manifest *m);
+/* Returns true, with a sentence that has the command, if the server's error means that the token lacks a right. */
+bool leases_find_remedy(const char *error, const char *service, char out[ERR_TEXT_MAX]);
 
 #endif

@@ -194,7 +194,7 @@ with_private_node() {
 
 as_private_admin() { ask_socket "$run/private/socket" "$run/private/password" "$@"; }
 
-# Makes this server's admin the author, so that `token revoke` suspects only what init has copied from the old store.
+# Makes this server's admin the author, so that `token revoke` does not suspect what it writes.
 as_own_admin() { ask_socket "$run/private/socket" "$tmp/own.token" "$@"; }
 
 grant_own_tokens() {

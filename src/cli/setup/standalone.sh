@@ -131,13 +131,23 @@ copy_silences() {
         done
 }
 
+# Succeeds if no admin but root has written a token or a shared setting of the standalone server.
+is_root_sole_author() {
+    { ask_standalone token list --json && ask_standalone config show --json; } >"$tmp/authors.json" &&
+        jq -es '[.[0][], .[1].options[]?] | all(.author | IN(null, "local-admin"))' "$tmp/authors.json" >/dev/null
+}
+
 # Copies the overrides, host drains, tokens and shared settings. This host's tokens in the cluster replace its local
 # ones (see src/client/settings.h), which `remove` would not revoke.
 copy_settings() {
     grep -q '"backup"' "$tmp/backup.json" || return 0
     jq '.services = [] | del(.tokens[]? | select(.name | IN("local-admin", "local-agent")))' "$tmp/backup.json" \
         >"$tmp/settings.json"
-    quietly as_private_admin restore "$tmp/settings.json"
+    if is_root_sole_author; then
+        quietly as_own_admin restore "$tmp/settings.json"
+    else
+        quietly as_private_admin restore "$tmp/settings.json"
+    fi
 }
 
 # The agent's own instances get new IDs too if its address changes, as it does from 127.0.0.1.

@@ -176,6 +176,7 @@ def test_a_standalone_server_gains_a_second_host_with_two_commands(boot):
         assert "use sudo" in a.refusal(f"setpriv --reuid 65534 /run/rollcall-copy {command} >&2")
 
     app.add_service("api")
+    assert "token grant" in app.attempt("rollcall agent --dry-run").stderr
     a.run(wait_until(lambda: re.search("`sudo (.*)`", app.log("rollcall-agent")))[1])
     wait_until(lambda: app.resolve(a, "api") == app.resolve(a, "web") == [app.address])
 
@@ -210,6 +211,16 @@ def test_leave_undoes_no_revocation(boot, has_quorum):
     a.run("rollcall token create next admin")
     assert "local-" not in a.run("rollcall token revoke next").stderr
     wait_until(lambda: author_of(a, "own") == ["local:local-agent"])
+
+
+@pytest.mark.soak
+def test_init_casts_no_suspicion_on_what_root_has_written(boot):
+    [a] = boot("a")
+    start_standalone_server(a)
+    a.run("""printf '[dns]\\nttl = 2s\\n' | rollcall config apply -
+        rollcall token create ops admin --yes; rollcall token create app write=web
+        rollcall cluster init --yes""")
+    assert json.loads(a.run("rollcall token revoke ops --json").stdout)["grants"] == []
 
 
 @pytest.mark.soak
