@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/text/ascii.h"
+#include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "model/spec/spec.h"
 
@@ -392,7 +393,16 @@ static bool describes_lease(enum attribute_id id)
 {
     if (attribute_table[id].is_internal)
         return true;
+    if (id == ATTRIBUTE_STATED_ID) /* If it repeats the ID, it only extends a silent client's lease; see second_id. */
+        return true;
     return id == ATTRIBUTE_RENEW_TIMEOUT || id == ATTRIBUTE_SOURCE || id == ATTRIBUTE_HOLDER;
+}
+
+/* Returns the stated ID if that gives the instance another name, or else NULL. */
+static const char *second_id(const struct instance_spec *d)
+{
+    const char *stated = d->has_extra ? attribute_text(d, ATTRIBUTE_STATED_ID) : NULL;
+    return stated != NULL && !label_equal(stated, d->id) ? stated : NULL;
 }
 
 /* Every repeated REGISTER runs this. Unrolling the loop and inlining resolves each row of the table at compile time. */
@@ -408,7 +418,7 @@ __attribute__((flatten)) bool spec_equal_except_lease(const struct instance_spec
         if (!describes_client && !is_same_attribute(a, b, id))
             return false;
     }
-    return true;
+    return cstr_equal(second_id(a), second_id(b));
 }
 
 static bool is_same_lease(const struct instance_spec *a, const struct instance_spec *b)

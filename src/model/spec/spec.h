@@ -166,7 +166,8 @@ struct instance_spec *spec_ref(struct instance_spec *d);
 void spec_unref(struct instance_spec *d); /* Frees the spec with its last reference. Accepts NULL. */
 /* Compares all fields except the check tags. The order of list items is significant. */
 bool spec_equal(const struct instance_spec *a, const struct instance_spec *b);
-/* Like spec_equal, but also disregards the lease duration, RENEW_TIMEOUT, SOURCE, HOLDER and the author. */
+/* Like spec_equal, but also disregards the lease duration, RENEW_TIMEOUT, SOURCE, HOLDER, the author, and a STATED_ID
+ * that repeats the ID. */
 bool spec_equal_except_lease(const struct instance_spec *a, const struct instance_spec *b);
 bool spec_is_imported(const struct instance_spec *d);    /* True if it has META_ETCD_KEY or META_CONSUL_IMPORT. */
 bool spec_is_from_consul(const struct instance_spec *d); /* True if it has META_CONSUL_IMPORT. */
