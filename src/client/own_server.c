@@ -44,7 +44,9 @@ int own_server_check_listener(const struct addrinfo *address, struct err *e)
 static bool is_same_file(const char *path_a, const char *path_b)
 {
     struct stat a, b;
-    return stat(path_a, &a) == 0 && stat(path_b, &b) == 0 && a.st_dev == b.st_dev && a.st_ino == b.st_ino;
+    if (stat(path_a, &a) != 0 || stat(path_b, &b) != 0)
+        return false;
+    return a.st_dev == b.st_dev && a.st_ino == b.st_ino;
 }
 
 bool own_server_may_send_token(int fd, const char *path)

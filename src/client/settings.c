@@ -177,7 +177,8 @@ static void protect_root(const struct client_settings *s, struct client_options 
     bool is_verified = o->has_tls || o->tls_ca != NULL || o->has_local_token;
     /* rollcall-virtual.service has capabilities in place of root. Only a privileged parent can set these bits. */
     bool is_privileged = geteuid() == 0 || prctl(PR_GET_SECUREBITS) > 0;
-    o->checks_listener = is_privileged && !is_named && !is_verified && own_server_is_installed();
+    bool may_meet_impostor = !is_named && !is_verified;
+    o->checks_listener = is_privileged && may_meet_impostor && own_server_is_installed();
     if (o->checks_listener && client_servers_are_among(o->server, CLIENT_DEFAULT_SERVER))
         o->server = default_socket;
 }

@@ -354,7 +354,8 @@ static enum lease_goal goal_of_unwanted(struct leases *l, struct agent_lease *a,
     bool awaits_engine = is_leftover && a->is_container && m->may_lack_containers;
     if (awaits_engine && is_renewal && confirm_retention(l, a))
         return LEASE_KEPT;
-    if (awaits_engine || (is_leftover && !m->is_complete) || outlasts_host(a))
+    bool awaits_listing = is_leftover && !m->is_complete;
+    if (awaits_engine || awaits_listing || outlasts_host(a))
         return LEASE_IDLE;
     return manifest_crashes_contain(&m->crashes, a->node.hash) ? LEASE_CRASHED : LEASE_REMOVED;
 }

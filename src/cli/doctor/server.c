@@ -343,7 +343,9 @@ void doctor_server(struct doctor *d)
     struct err e = {.code = 0};
     const struct client_options *client = &d->cli->client;
     int rc = doctor_find_server(d, &e);
-    if (rc == 0 && d->info.len > 0 && client->server_file != NULL && !client->has_local_token)
+    bool has_responded = rc == 0 && d->info.len > 0;
+    bool uses_listed_servers = client->server_file != NULL && !client->has_local_token;
+    if (has_responded && uses_listed_servers)
         doctor_report(d, DOCTOR_OK, "%s lists the servers %s", client->server_file, client->server);
     doctor_info(d, "dns_listen", listen, sizeof(listen));
     doctor_info(d, "rollcall_version", version, sizeof(version));

@@ -662,7 +662,7 @@ remove_node() {
     local directory
     directory=$(server_state_dir)
     if [ -e "$node_config" ] || [ -e "$state/applied/node" ] || [ -e "$confirmed_tokens" ]; then
-        note_confirmed_tokens
+        [ ! -e "$tmp/confirmed" ] || mv "$tmp/confirmed" "$confirmed_tokens"
         systemctl stop rollcalld
         rm -f "$directory/snapshot-$name"-* "$directory/shared-settings-$name"
         if [ -e "$was_open" ]; then

@@ -280,11 +280,6 @@ ask_for_valid_tokens() {
         confirm "The cluster cannot say which tokens are still valid, so the standalone server will revoke all of its own."
 }
 
-note_confirmed_tokens() {
-    [ -e "$tmp/confirmed" ] || return 0
-    mv "$tmp/confirmed" "$confirmed_tokens"
-}
-
 # The cluster never had the local tokens, so it could not revoke them. The password must not remain their author,
 # or `token revoke` would suspect them.
 renew_local_tokens() {
