@@ -353,7 +353,7 @@ def test_snippets(host):
 
     text = snippet("--dns", "[2001:db8::53]:5353", "--domain", "svc.internal", "--snippet", "resolved")
     assert "DNS=[2001:db8::53]:5353\nDomains=~svc.internal\n" in text
-    assert "stub-addr: 10.0.0.53@53\n" in snippet("--dns", "10.0.0.53", "--snippet", "unbound")
+    assert "forward-addr: 10.0.0.53@53\n" in snippet("--dns", "10.0.0.53", "--snippet", "unbound")
     assert "forwarders { 10.0.0.53 port 5300; };" in snippet("--dns", "10.0.0.53:5300", "--snippet", "bind")
     assert "expected one of bind, coredns, dnsmasq, " in snippet("--snippet", "djbdns")
     for name in ("resolv", "networkmanager"):  # these formats cannot specify a port

@@ -278,7 +278,7 @@ def test_doctor_finds_the_domain_of_a_vpn(host, server, monkeypatch):
 def test_reverse_zone_through_unbound_keeps_other_names(host):
     """Follows "Reverse lookups" in contrib/resolver/README.md."""
     lines = snippet(host, "unbound")
-    lines += lines.replace("service.local", "10.in-addr.arpa").replace("stub-", "forward-")
+    lines += lines.replace("service.local", "10.in-addr.arpa")
     main = main_configuration("unbound", host.anchor, False).replace("10.in-addr.arpa", "168.192.in-addr.arpa")
     host.start_resolver("unbound", lines, main=main)
     assert_other_names_resolve(host)

@@ -55,8 +55,10 @@ def connect(company, node, program, method):
     with company.site:
         lines = node.cli("doctor", "--snippet", SNIPPETS.get(program, program)).stdout
     options = commented_lines(lines) if program == "named" else ""
-    if method == "stub":
-        lines = guide_block("// /etc/bind/named.conf.local") if program == "named" else lines + "    stub-prime: yes\n"
+    if method == "stub" and program == "named":
+        lines = guide_block("// /etc/bind/named.conf.local")
+    elif method == "stub":
+        lines = lines.replace("forward-", "stub-") + "    stub-prime: yes\n"
     company.start_resolver(program, lines, options)
 
 
