@@ -3,7 +3,7 @@
 
 apt='apt-get -qy --no-install-recommends'
 
-# serve_dhcp NAME_SERVER: the lease is short, so that clients renew it every 10 s.
+# serve_dhcp NAME_SERVER [DOMAIN]: the lease is short, so that clients renew it every 10 s.
 serve_dhcp() {
     on app2 tee /srv/udhcpd.conf >/dev/null <<END
 interface eth0
@@ -16,6 +16,7 @@ option lease 20
 option subnet 255.255.255.0
 option router $gateway
 option dns $1
+${2:+option domain $2}
 END
     succeeds on app2 sh -c 'systemctl stop dhcp; systemd-run --collect --unit dhcp busybox udhcpd -f /srv/udhcpd.conf'
 }
@@ -101,8 +102,10 @@ test_owner() {
     upstream=$gateway
     if [ "$1" != static ]; then
         upstream=$second_upstream
-        serve_dhcp "$upstream"
+        serve_dhcp "$upstream" example.com
         eventually resolves d www.example.com "$upstream"
+        # By default, systemd-networkd ignores the domain of a lease.
+        [ "$1" = systemd-resolved ] || eventually resolves d www "$upstream"
         resolves_all "$upstream"
     fi
     reboot_d "$1"
