@@ -361,6 +361,8 @@ static uint32_t timeout_for(const struct forward *f, const struct forward_query 
         timeout_ms = MIN(timeout_ms, CLUSTER_MS);
     if (forward_cache_has_stale(f->cache, query, now_ms))
         timeout_ms = MIN(timeout_ms, route->is_live ? LIVE_WAIT_MS : STALE_WAIT_MS);
+    else if (route->is_live && forward_servers_are_silent(f, route->servers, false, now_ms))
+        timeout_ms = MIN(timeout_ms, LIVE_WAIT_MS);
     return timeout_ms;
 }
 

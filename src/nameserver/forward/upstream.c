@@ -111,12 +111,22 @@ static bool is_passed_over(const struct forward *f, uint8_t server, bool is_tcp)
     return f->upstreams[server].is_at_fault && forward_servers_are_down(f, forward_server_bit(server), is_tcp);
 }
 
+bool forward_servers_are_silent(const struct forward *f, uint32_t servers, bool is_tcp, uint64_t now_ms)
+{
+    if (!forward_servers_are_down(f, servers, is_tcp))
+        return false;
+    for (; servers != 0; servers &= servers - 1) {
+        uint64_t waited_ms = now_ms - f->upstreams[__builtin_ctz(servers)].waiting_since_ms[is_tcp];
+        if (waited_ms < f->options.timeout_ms / 4 * 3)
+            return false;
+    }
+    return true;
+}
+
 bool forward_server_is_long_down(const struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms)
 {
-    if (!is_passed_over(f, server, is_tcp))
-        return false;
-    uint64_t waited_ms = now_ms - f->upstreams[server].waiting_since_ms[is_tcp];
-    return waited_ms >= f->options.timeout_ms / 4 * 3;
+    return f->upstreams[server].is_at_fault &&
+           forward_servers_are_silent(f, forward_server_bit(server), is_tcp, now_ms);
 }
 
 uint8_t forward_server_first(const struct forward *f, uint32_t servers, bool is_tcp)

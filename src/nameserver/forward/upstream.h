@@ -21,8 +21,10 @@ uint32_t forward_server_rto_ms(const struct forward *f, uint8_t server);
 bool forward_server_is_reachable(const struct forward *f, uint8_t server, uint64_t now_ms);
 /* Returns true if all of `servers` are timing out, so that clients should not wait for them. */
 bool forward_servers_are_down(const struct forward *f, uint32_t servers, bool is_tcp);
-/* Returns true if the upstream is down, is at fault and has not responded for three quarters of the query timeout, so
- * that it is not merely slow. */
+/* Returns true if all of `servers` are down and have not responded for three quarters of the query timeout, so that
+ * they are not merely slow. */
+bool forward_servers_are_silent(const struct forward *f, uint32_t servers, bool is_tcp, uint64_t now_ms);
+/* Returns true if the upstream is silent in that sense, and at fault. */
 bool forward_server_is_long_down(const struct forward *f, uint8_t server, bool is_tcp, uint64_t now_ms);
 /* Returns the time since any of `servers` was last queried. */
 uint64_t forward_servers_idle_ms(const struct forward *f, uint32_t servers, uint64_t now_ms);

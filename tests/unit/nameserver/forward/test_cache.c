@@ -290,6 +290,25 @@ static void live_route_uses_the_cache_only_in_an_outage(void **state)
     assert_int_equal(send_query("web.sd", 0), 0);
 }
 
+static void unknown_name_fails_quickly_only_in_a_long_outage(void **state)
+{
+    setup_live("sd");
+    set_live_upstreams_dead(true);
+    send_query("first.sd", 0);
+    upstreams_run(&u, 2000);
+    send_query("second.sd", 0); /* The upstreams may still be merely slow. */
+    upstreams_run(&u, 1900);
+    assert_int_equal(u.n_responses, 0);
+    upstreams_run(&u, 3000);
+    send_query("third.sd", 0);
+    upstreams_run(&u, 700);
+    assert_int_equal(u.n_responses, 3);
+    assert_int_equal(dns_rcode(u.response), DNS_SERVFAIL);
+    set_live_upstreams_dead(false);
+    upstreams_resolve(&u, "third.sd A", 100);
+    assert_int_equal(dns_answer_count(u.response), 1);
+}
+
 static void live_entry_serves_clients_with_and_without_edns(void **state)
 {
     setup_live("sd");
@@ -364,6 +383,7 @@ int main(void)
         TEST(popular_names_are_prefetched),
         TEST(stale_data_is_served_on_timeout),
         TEST(live_route_uses_the_cache_only_in_an_outage),
+        TEST(unknown_name_fails_quickly_only_in_a_long_outage),
         TEST(live_entry_serves_clients_with_and_without_edns),
         TEST(only_a_live_route_is_stale_by_default),
         TEST(oversized_cached_response_is_truncated),
