@@ -183,6 +183,8 @@ int persistent_add_socket(struct persistent_entry *entry, int fd)
 static bool replace_connection(struct persistent_entry *entry, uint64_t elapsed_ms)
 {
     bool is_concurrent = is_connected(entry);
+    if (is_concurrent && entry->stage == STAGE_TEST) /* It has not blocked the target, so its length does not count. */
+        entry->bucket_empty_ms -= TEST_RARITY * (entry->wait_ms - WAIT_MIN_MS);
     release(entry, &entry->kept);
     list_splice(&entry->kept, &entry->opened);
     entry->wait_ms = WAIT_MIN_MS + elapsed_ms + elapsed_ms / 4;

@@ -217,6 +217,17 @@ static void long_test_counts_more_until_the_target_restarts(void **state)
     assert_non_null(begin());
 }
 
+static void long_test_that_passes_counts_like_a_short_one(void **state)
+{
+    for (int i = 0; i < 3; i++) {
+        struct persistent_entry *entry = begin_test(400);
+        open_connection(entry);
+        assert_false(persistent_end(entry, PERSISTENT_RESPONDED, 10));
+        persistent_cancel(begin());
+    }
+    assert_null(begin());
+}
+
 static void slow_target_is_not_tested(void **state)
 {
     for (int i = 0; i < 3; i++) {
@@ -256,20 +267,19 @@ static void lack_of_memory_keeps_nothing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup_teardown(second_connection_is_kept_if_it_responds_beside_the_first, setup, teardown),
-        cmocka_unit_test_setup_teardown(only_the_end_of_the_kept_connection_is_reported, setup, teardown),
-        cmocka_unit_test_setup_teardown(first_connection_is_released_if_the_second_waits, setup, teardown),
-        cmocka_unit_test_setup_teardown(replacement_needs_a_test_only_if_its_predecessor_has_gone, setup, teardown),
-        cmocka_unit_test_setup_teardown(failure_releases_all_connections, setup, teardown),
-        cmocka_unit_test_setup_teardown(connection_that_libcurl_closes_is_left_alone_and_proves_nothing, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(three_tests_are_allowed_in_a_row_and_then_one_a_minute, setup, teardown),
-        cmocka_unit_test_setup_teardown(kept_connection_is_used_but_not_replaced_while_no_test_is_allowed, setup,
-                                        teardown),
-        cmocka_unit_test_setup_teardown(long_test_counts_more_until_the_target_restarts, setup, teardown),
-        cmocka_unit_test_setup_teardown(slow_target_is_not_tested, setup, teardown),
-        cmocka_unit_test_setup_teardown(connection_is_released_two_minutes_after_the_last_probe, setup, teardown),
-        cmocka_unit_test_setup_teardown(lack_of_memory_keeps_nothing, setup, teardown),
+        TEST(second_connection_is_kept_if_it_responds_beside_the_first),
+        TEST(only_the_end_of_the_kept_connection_is_reported),
+        TEST(first_connection_is_released_if_the_second_waits),
+        TEST(replacement_needs_a_test_only_if_its_predecessor_has_gone),
+        TEST(failure_releases_all_connections),
+        TEST(connection_that_libcurl_closes_is_left_alone_and_proves_nothing),
+        TEST(three_tests_are_allowed_in_a_row_and_then_one_a_minute),
+        TEST(kept_connection_is_used_but_not_replaced_while_no_test_is_allowed),
+        TEST(long_test_counts_more_until_the_target_restarts),
+        TEST(long_test_that_passes_counts_like_a_short_one),
+        TEST(slow_target_is_not_tested),
+        TEST(connection_is_released_two_minutes_after_the_last_probe),
+        TEST(lack_of_memory_keeps_nothing),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
