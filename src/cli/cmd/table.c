@@ -29,7 +29,7 @@ const struct cli_command cli_commands[] = {
         .usage = "--service SERVICE --port PORT [OPTIONS] -- COMMAND...",
         .summary = "run a program and keep it registered until it exits",
         .details =
-            "Starts the program, waits until its port accepts connections, registers it, renews the lease, and\n"
+            "Registers and starts the program, reports when its port accepts connections, renews the lease, and\n"
             "deregisters it when it exits. On SIGTERM or SIGINT, the client drains the instance, waits for cached DNS\n"
             "responses to expire, and then forwards the signal. A second signal is forwarded immediately, as are\n"
             "SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2.\n"
@@ -167,7 +167,7 @@ const struct cli_command cli_commands[] = {
         .name = "status",
         .usage = "[SECTION]",
         .summary = "summarize the server's status, or print a section of its metrics",
-        .details = "The SECTION `all` prints every section, and so does --json without a SECTION.\n",
+        .details = "The SECTION `all` prints every section. Without a SECTION, --json prints all but `tokens`.\n",
         .example = "registry",
         .run = cli_cmd_status,
     },
