@@ -23,7 +23,8 @@
 
 /* ── trace ── */
 
-static void append_trace(struct invariants *t, const char *source, const char *fmt, va_list ap)
+__attribute__((format(printf, 3, 0))) static void append_trace(struct invariants *t, const char *source,
+                                                               const char *fmt, va_list ap)
 {
     char line[512];
     (void)vsnprintf(line, sizeof(line), fmt, ap);

@@ -37,7 +37,8 @@ SSL_CTX *SSL_CTX_new(const SSL_METHOD *method)
         SSL_CTX *(*create)(const SSL_METHOD *);
         *(void **)&create = dlsym(RTLD_NEXT, "SSL_CTX_new");
         kept = create(method);
-        SSL_CTX_set1_groups_list(kept, "X25519"); /* the default of OpenSSL 3.0, whatever openssl.cnf prefers */
+        char groups[] = "X25519"; /* the default of OpenSSL 3.0, whatever openssl.cnf prefers */
+        SSL_CTX_set1_groups_list(kept, groups);
     }
     return kept;
 }
