@@ -74,7 +74,7 @@ resolves_in_container() { succeeds prints "^$1\$" on d dig +short @169.254.80.53
 cut_off() { for server; do ip -n d neighbour replace "$server" lladdr 02:00:00:00:09:09 dev eth0 nud permanent; done; }
 has_own_resolver() { # UPSTREAM
     eventually resolves d www.example.com "$1"
-    fails on d getent hosts web.service.local
+    fails on d getent hosts web.service.local. # The search domain has a wildcard.
     fails prints . on d sh -c 'grep -Rls "rollcall resolver\|10\.0\.0\.[123]$" /etc/resolv* /etc/dhcp* \
         /etc/NetworkManager /etc/systemd/resolved.conf.d /etc/systemd/network /lib/resolvconf; pgrep -x rollcalld'
 }
@@ -83,6 +83,14 @@ without_a_reload_on_d() { # COMMAND...
     succeeds on d journalctl -q --cursor-file /srv/cursor
     "$@"
     fails prints '\(Reloading\|Stopping\) .*Network Name Resolution' on d journalctl -q --cursor-file /srv/cursor
+}
+
+test_edited_search_line() {
+    succeeds on d sed -i 's/^search .*/& mine.example.com/' /etc/resolv.conf
+    succeeds on d nmcli device modify eth0 ipv4.dns-search other.example.com
+    eventually on d grep other.example.com /run/NetworkManager/resolv.conf
+    succeeds on d run-parts --regex rollcall /etc/NetworkManager/dispatcher.d
+    succeeds on d grep '^search .*mine.example.com' /etc/resolv.conf
 }
 
 test_owner() {
@@ -108,6 +116,7 @@ test_owner() {
         [ "$1" = systemd-resolved ] || eventually resolves d www "$upstream"
         resolves_all "$upstream"
     fi
+    [ "$1" != network-manager ] || test_edited_search_line
     reboot_d "$1"
     eventually resolves d www.example.com "$upstream"
     resolves_all "$upstream"
