@@ -7,7 +7,8 @@ EXTRA_DIST += \
 
 .PHONY: soak soak-system
 soak-system: rollcalld rollcall $(check_DATA)
-	$(srcdir)/tests/system/run -m soak
+	$(srcdir)/tests/lib/old_release "$(OLD_RELEASE)"
+	ROLLCALL_TEST_OLD_RELEASE="$(OLD_RELEASE)" $(srcdir)/tests/system/run -m soak
 soak: rollcalld rollcall tests/lib/fakes/libfault_disk.so
 	test -n "$(SOAK)" || $(MAKE) $(AM_MAKEFLAGS) soak-system
 	$(srcdir)/tests/soak/run --build $(abs_builddir) --results $(srcdir)/tests/soak/RESULTS.md $(SOAK)

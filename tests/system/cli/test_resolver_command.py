@@ -23,7 +23,7 @@ MASQUERADE = """add table ip nat
 add chain ip nat postrouting { type nat hook postrouting priority 100; }
 add rule ip nat postrouting ip saddr 172.17.0.0/16 oifname != docker0 masquerade
 """
-NGINX_CONF = "events {} http { access_log off; upstream db { server db.service.local; } }"
+NGINX_CONF = "events {} http { access_log off; upstream late { server late.service.local; } }"
 # Like Debian's unit, this one tests the configuration first, and has no Restart=.
 NGINX_UNIT = """[Service]
 Type=forking
@@ -175,5 +175,5 @@ def test_nginx_starts_once_its_upstream_resolves(host):
 
     host.refusal("systemctl start nginx")
     host.run("grep 'host not found in upstream' /run/services.log")
-    host.run(f"rollcall -s {SERVER}:5380 register db {WEB_ADDRESS} 80 --ttl 0")
+    host.run(f"rollcall -s {SERVER}:5380 register late {WEB_ADDRESS} 80 --ttl 0")
     wait_until(lambda: host.attempt("systemctl is-active nginx").returncode == 0)

@@ -125,6 +125,8 @@ def test_large_snapshot_while_the_registry_changes(server, n):
     p = s.redis().pipeline(transaction=False)
     for i in range(n):
         p.execute_command("REGISTER", f"svc{i % 50:059}", "10.0.0.1", 1 + i // 50, "ID", f"i{i:062}", "TTL", "1h")
+        if len(p) == 10000:  # The library reads no reply while it sends, and the server does not buffer them all.
+            p.execute()
     p.execute()
     state = {}
     with connect(s, receive_buffer=4096) as c:
