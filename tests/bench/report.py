@@ -4,20 +4,12 @@ import os
 import re
 import statistics
 
-HEAD = """# Benchmark results
-
-Written by `make bench` (query paths, answers, forwarding, renewals), `make bench-release`, `make bench-checks`,
-`make bench-scale`, `make bench-store`, `make bench-cluster`, `make bench-http`, `make bench-agent`,
-`make bench-failover`, `make bench-everyday` and `make bench-fleet`; each replaces its own sections.
-The method is described in [docs/design/benchmarks.md](../../docs/design/benchmarks.md).
-
-"4.95 (4.45 to 5.39)" is a median with its quartiles. "A x 10" is a response with ten A records. "echo" is a UDP echo
-server that sends packets of the same size, which is the lower bound for a name server. Latency percentiles from the
-project's own load generators have a resolution of 3 to 6 %.
-"""
-ORDER = ("Query paths", "Answers", "Forwarding", "Renewals", "Comparison with the previous release", "Checks",
-         "Silent clients", "Scale", "Store", "Cluster", "Large cluster", "Import and export", "Import from Consul",
-         "HTTP", "Agent", "Idle agents", "Control thread", "Failover", "Virtual addresses", "Everyday events", "Fleet")
+HEAD = "# Benchmark results\n"
+# The first two sections are written by hand.
+ORDER = ("Summary", "Reading the tables", "Query paths", "Answers", "Forwarding", "Renewals",
+         "Comparison with the previous release", "Checks", "Silent clients", "Scale", "Store", "Cluster",
+         "Large cluster", "Import and export", "Import from Consul", "HTTP", "Agent", "Idle agents", "Control thread",
+         "Failover", "Virtual addresses", "Everyday events", "Fleet")
 
 
 def quartiles(values):
