@@ -275,6 +275,19 @@ def test_doctor_finds_the_domain_of_a_vpn(host, server, monkeypatch):
         assert not bypassed_domains(host)
 
 
+@pytest.mark.parametrize("name", ["unbound", "bind", "dnsmasq"])
+def test_failover_between_clusters_passes_the_resolver(host, server, name):
+    with host:
+        server(dns="10.77.0.5:53").call("REGISTER", "db", "10.2.0.1", 80, "TTL", 0)
+        host.server.stop()
+        host.server = server(dns="127.0.0.1:53", options={
+            "forward.upstreams": UPSTREAM, "dns.failover": "dc2.service.local",
+            "forward dc2.service.local.upstreams": "10.77.0.5",
+            "forward dc2.service.local.remote_domain": "service.local"})
+    install(host, name, snippet(host, name))
+    assert host.resolve("db.service.local") == ["10.2.0.1"]
+
+
 def test_reverse_zone_through_unbound_keeps_other_names(host):
     """Follows "Reverse lookups" in contrib/resolver/README.md."""
     lines = snippet(host, "unbound")

@@ -83,3 +83,9 @@ def test_only_the_configured_dns_port_counts(host):
         message = configure(host)
     assert "is disabled" not in message and "Consul, listens on 127.0.0.1:8500" in message
     wait_until(lambda: unit_state(host) == ["enabled", "active"])
+
+
+def test_consuls_port_does_not_count_without_the_http_api(host):
+    host.path(CONFIG).write_text("[http]\nlisten =\n")
+    with socket.create_server(("127.0.0.1", 8500)):
+        assert "another program" not in configure(host)
