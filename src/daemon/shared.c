@@ -259,6 +259,15 @@ static int check_listeners(const struct config *c, const struct config_listen *a
     return 0;
 }
 
+/* Published settings may name a service that can no longer be registered, but new ones must not. */
+static int check_service_names(const struct config *c, struct err *e)
+{
+    int rc = 0;
+    for (size_t i = 0; i < c->n_services && rc == 0; i++)
+        rc = service_name_check(c->services[i].name, e);
+    return rc;
+}
+
 /* Loads this node's files with the proposed settings, as a reload would, and discards the result. */
 static int try_load(const struct server *s, const struct proposal *p, const struct shared_request *q, struct err *e)
 {
@@ -269,6 +278,8 @@ static int try_load(const struct server *s, const struct proposal *p, const stru
     if (rc != 0)
         return rc;
     rc = modules_check(&s->modules, &next->files, e);
+    if (rc == 0)
+        rc = check_service_names(next->config, e);
     if (rc == 0)
         rc = check_anonymous(s->inputs->config, next->config, q, e);
     if (rc == 0)

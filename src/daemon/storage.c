@@ -23,6 +23,7 @@
 #include "control/store/io/sqlite_open.h"
 #include "control/store/io/sqlite_repair.h"
 #include "control/store/options.h"
+#include "model/registry/override/override.h"
 #include "platform/sys/mkdir.h"
 #include "platform/sys/privileges.h"
 
@@ -205,6 +206,15 @@ void server_store_free(struct server *s)
     free(s->store_path);
 }
 
+/* The drain was never acknowledged or in effect. To apply it now could take a working host out of DNS. */
+static int discard_drain(struct server *s, const struct registry_setting *drain)
+{
+    log_event(LOG_LEVEL_WARN, "drain_discarded", "key", drain->key, "reason",
+              "an earlier release crashed while it stored this drain; drain the host again if necessary", NULL);
+    core_delete_unloaded_setting(s->core, drain);
+    return 0;
+}
+
 struct restore_ctx {
     struct server *server;
     uint64_t instances, blocked, downtime_ms;
@@ -217,6 +227,8 @@ static int restore_one(const struct store_record *rec, void *arg)
     struct restore_ctx *r = arg;
     if (rec->is_saved_health)
         return push_saved_health(r->server, rec);
+    if (rec->setting != NULL && override_is_malformed_drain(rec->setting))
+        return discard_drain(r->server, rec->setting);
     if (rec->setting != NULL)
         return core_restore(r->server->core, rec, r->server->time);
     if (rec->spec != NULL)

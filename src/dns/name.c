@@ -7,7 +7,6 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "base/must.h"
 #include "base/text/ascii.h"
 #include "base/text/number.h"
 
@@ -130,7 +129,8 @@ size_t dns_name_len(const uint8_t *wire, size_t cap)
 
 int dns_name_prepend(struct dns_name *name, const char *label, size_t len)
 {
-    must(len >= 1 && len <= DNS_LABEL_MAX);
+    if (len == 0 || len > DNS_LABEL_MAX)
+        return ERR_BADARG;
     if (name->len + 1 + len > DNS_NAME_MAX)
         return ERR_SPACE;
     memmove(name->wire + 1 + len, name->wire, name->len);

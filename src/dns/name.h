@@ -27,7 +27,8 @@ char *dns_name_text(const uint8_t *wire, char out[DNS_NAME_TEXT_MAX]);
 char *dns_name_text_undotted(const uint8_t *wire, char out[DNS_NAME_TEXT_MAX]); /* The same without the final dot. */
 /* Returns the length of the wire-format name at `wire`, or 0 if it is compressed, too long, or exceeds `cap` bytes. */
 size_t dns_name_len(const uint8_t *wire, size_t cap);
-/* Prepends a label of 1 to 63 raw bytes. Returns ERR_SPACE and leaves `name` unchanged if it would exceed 255 bytes. */
+/* Prepends a label of raw bytes. Returns ERR_BADARG unless it has 1 to 63, or ERR_SPACE if the name would exceed 255
+ * bytes; `name` is then unchanged. */
 int dns_name_prepend(struct dns_name *name, const char *label, size_t len) MUST_CHECK;
 /* Converts a name to lower case in place. */
 void dns_name_fold_exact(struct dns_name *n);

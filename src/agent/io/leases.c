@@ -117,7 +117,7 @@ static void adopt(struct leases *l, const struct reply *listed)
     const char *service = reply_field_text(listed, "service", "");
     const char *id = reply_field_text(listed, "id", "");
     const char *source = reply_field_text(listed, "source", NULL);
-    if (source == NULL || service_name_check(service, NULL) != 0 || instance_id_check(id, NULL) != 0)
+    if (source == NULL || stored_service_name_check(service, NULL) != 0 || instance_id_check(id, NULL) != 0)
         return;
     struct agent_lease *a = lease_get(l, service, id);
     a->lease.may_be_on_server = true;

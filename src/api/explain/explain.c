@@ -521,7 +521,7 @@ static const struct service *readable_service(const struct render_context *conte
 /* Returns true if `name` is that of a service that the client may read, and that has lost its last instance. */
 static bool is_vanished_service(const struct render_context *context, const char *name)
 {
-    if (service_name_check(name, NULL) != 0 || !access_allows(context->client, RIGHT_READ, name))
+    if (stored_service_name_check(name, NULL) != 0 || !access_allows(context->client, RIGHT_READ, name))
         return false;
     return alert_has_vanished(context->alerts, name);
 }
@@ -538,7 +538,7 @@ static bool is_relative(const struct render_context *context, const char *text)
         return true;
     if (!access_allows(context->client, RIGHT_READ, last_label))
         return false;
-    return service_name_check(last_label, NULL) == 0 && alert_latest(context->alerts, last_label, NULL) != NULL;
+    return stored_service_name_check(last_label, NULL) == 0 && alert_latest(context->alerts, last_label, NULL) != NULL;
 }
 
 /* Sets x->match for `name`, the parsed form of `text`. If the name is relative and outside the local domains, appends

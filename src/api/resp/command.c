@@ -286,7 +286,7 @@ bool command_check_readable(struct command_call *call, const char *service)
 {
     struct err e;
 
-    if (service_name_check(service, &e) != 0) {
+    if (stored_service_name_check(service, &e) != 0) {
         command_fail_err(call, &e);
         return false;
     }

@@ -96,7 +96,7 @@ static int check_channel(const struct resp_arg *a, bool is_pattern, struct err *
     }
     if (command_is(a, "*"))
         return 0;
-    return service_name_check(a->text, e);
+    return stored_service_name_check(a->text, e);
 }
 
 /* Returns true if all arguments are valid and the client may read the services that they name. Otherwise writes an

@@ -322,7 +322,7 @@ static enum command_outcome list_overrides(struct command_call *call)
     const char *service = call->argv[1].text;
     if (!command_authorize(call, RIGHT_READ, service))
         return COMMAND_REPLIED;
-    if (service_name_check(service, &e) != 0)
+    if (stored_service_name_check(service, &e) != 0)
         return command_fail_err(call, &e);
     return command_start_listing(call, listing_of_overrides(&context, service));
 }

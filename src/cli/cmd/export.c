@@ -186,7 +186,7 @@ static int read_service(struct export *x, char *text)
 {
     struct err e = {.code = 0};
     int status = service_operand_shorten(x->cli, text);
-    if (status == CLI_OK && service_name_check(text, &e) != 0)
+    if (status == CLI_OK && stored_service_name_check(text, &e) != 0)
         return cli_usage(x->cli, "%s", e.text);
     return status;
 }

@@ -389,7 +389,7 @@ static void name_list_fini(struct name_list *names)
 /* Appends a copy of a service name. Returns 0, or ERR_FORMAT if the name is invalid. */
 static int names_put(struct name_list *names, const char *name, struct err *e)
 {
-    int rc = service_name_check(name, e);
+    int rc = stored_service_name_check(name, e);
     if (rc != 0)
         return ERR_FORMAT;
     names->items = xcheck(array_reserve(names->items, sizeof(*names->items), names->n, &names->cap, 256));

@@ -102,7 +102,7 @@ static void search_listing(struct instance_query *s, const char *service, struct
     for (size_t i = 0; i < instances->n; i++) {
         const struct reply *instance = &instances->items[i];
         const char *id = reply_field_text(instance, "id", "");
-        bool is_printable = service_name_check(service, NULL) == 0 && instance_id_check(id, NULL) == 0;
+        bool is_printable = stored_service_name_check(service, NULL) == 0 && instance_id_check(id, NULL) == 0;
         if (!is_printable || !matches(s, instance))
             continue;
         s->n_matches++;

@@ -64,7 +64,7 @@ bool record_path_is_valid(const char *path)
     if (slash == NULL || strlen(path) >= RECORD_PATH_MAX)
         return false;
     CSTR_COPY_N(service, path, slash - path);
-    if (service_name_check(service, NULL) != 0 || instance_id_check(slash + 1, NULL) != 0)
+    if (stored_service_name_check(service, NULL) != 0 || instance_id_check(slash + 1, NULL) != 0)
         return false;
     record_path(service, slash + 1, expected);
     return strcmp(expected, path) == 0;
@@ -172,7 +172,7 @@ static int check_names(const struct record_header *h, const char *path, struct e
         return err_set(e, ERR_FORMAT, "service is missing");
     if (h->in.id == NULL)
         return err_set(e, ERR_FORMAT, "id is missing");
-    int rc = service_name_check(h->service, e);
+    int rc = stored_service_name_check(h->service, e);
     if (rc != 0)
         return rc;
     rc = instance_id_check(h->in.id, e);

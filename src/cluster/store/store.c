@@ -120,7 +120,8 @@ int cluster_store_preload(struct cluster_store *s, const struct store_record *sa
     char path[RECORD_PATH_MAX];
     if (saved->setting != NULL)
         return settings_preload(s, saved);
-    if (saved->spec == NULL || service_name_check(saved->service, NULL) != 0 || instance_id_check(saved->id, NULL) != 0)
+    if (saved->spec == NULL || stored_service_name_check(saved->service, NULL) != 0 ||
+        instance_id_check(saved->id, NULL) != 0)
         return ERR_FORMAT;
     record_path(saved->service, saved->id, path);
     struct key *k = key_find_or_add(s, path);

@@ -39,7 +39,7 @@ static bool has_valid_names(const struct alert_event *event)
 {
     if (event->service == NULL) /* The subject is a component of the server. */
         return event->subject != NULL;
-    if (service_name_check(event->service, NULL) != 0)
+    if (stored_service_name_check(event->service, NULL) != 0)
         return false;
     if (alert_event_is_about_instance(event))
         return instance_id_check(event->subject, NULL) == 0;

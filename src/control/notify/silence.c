@@ -149,7 +149,7 @@ int notify_check_pattern(const char *service, struct err *e)
 {
     static const char letters[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_*";
     if (strchr(service, '*') == NULL)
-        return service_name_check(service, e);
+        return stored_service_name_check(service, e);
     if (strlen(service) <= SERVICE_NAME_MAX && service[strspn(service, letters)] == '\0')
         return 0;
     return err_set(e, ERR_BADARG, "invalid value \"%.70s\": expected a service name or a pattern, such as db-* or *",

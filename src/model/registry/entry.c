@@ -259,7 +259,7 @@ void entry_discard_if_unused(struct registry *r, struct entry *e)
 
 int entry_create_unlimited(struct registry *r, const char *service, const char *id, struct entry **out)
 {
-    int rc = service_name_check(service, NULL);
+    int rc = stored_service_name_check(service, NULL);
     if (rc != 0)
         return rc;
     rc = instance_id_check(id, NULL);

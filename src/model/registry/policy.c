@@ -206,7 +206,7 @@ static int plan_new_service(struct registry *r, const struct service_section *se
 {
     if (service_find(r, section->name) != NULL)
         return 0;
-    int rc = service_name_check(section->name, NULL);
+    int rc = stored_service_name_check(section->name, NULL);
     if (rc != 0)
         return rc;
     struct service_entry *s;

@@ -58,7 +58,7 @@ static bool is_label(const char *s, size_t max)
     return is_name(s, max, "-_");
 }
 
-int service_name_check(const char *name, struct err *e)
+int stored_service_name_check(const char *name, struct err *e)
 {
     if (is_name(name, SERVICE_NAME_MAX, "-_."))
         return 0;
@@ -66,6 +66,14 @@ int service_name_check(const char *name, struct err *e)
                    "invalid service \"%.64s\": expected 1 to %d letters, digits, '-', '_' and '.', beginning and "
                    "ending with a letter or digit",
                    name, SERVICE_NAME_MAX);
+}
+
+int service_name_check(const char *name, struct err *e)
+{
+    int rc = stored_service_name_check(name, e);
+    if (rc == 0 && strstr(name, "..") != NULL)
+        return err_set(e, ERR_BADARG, "invalid service \"%s\": a part between two dots is empty", name);
+    return rc;
 }
 
 bool service_name_is_in_dns(const char *name)

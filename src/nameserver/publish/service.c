@@ -21,7 +21,7 @@ struct node_plan {
     bool is_needed; /* Its layout requires the node. */
 };
 
-/* Prepends the labels of dotted text, the last one first. Returns false if a label or the name is too long. */
+/* Prepends the labels of dotted text, the last one first. Returns false if that makes no valid name. */
 static bool prepend_dotted(struct dns_name *name, const char *text)
 {
     size_t end = strlen(text);
@@ -29,8 +29,6 @@ static bool prepend_dotted(struct dns_name *name, const char *text)
         size_t start = end;
         while (start > 0 && text[start - 1] != '.')
             start--;
-        if (end - start > DNS_LABEL_MAX)
-            return false;
         if (dns_name_prepend(name, text + start, end - start) != 0)
             return false;
         if (start == 0)

@@ -271,6 +271,10 @@ static int service_finish(const struct ini_section *s, struct config *c, struct 
     struct config_service *service = s->values;
     const struct check_spec *check = service->check;
     service->policy.check = check;
+    struct err cause;
+    bool is_shared = s->ini->shared_label != NULL && s->origin.label == s->ini->shared_label;
+    if (!is_shared && service_name_check(s->name, &cause) != 0) /* An earlier release may have stored a shared one. */
+        return ini_error(s, NULL, e, "%s", cause.text);
     if (check != NULL && check->type == CHECK_SCRIPT && !has_script(c, check->script))
         return ini_error(s, "check", e, "the check refers to [script %s], which is not configured", check->script);
     bool is_first = service == c->services;
@@ -322,7 +326,7 @@ const struct config_section service_section = {"service",
                                                OPTIONS(service_options),
                                                .size = sizeof(struct config_service),
                                                .sample_name = "web",
-                                               .check_name = service_name_check,
+                                               .check_name = stored_service_name_check,
                                                .folds_name = true,
                                                .init = service_init,
                                                .finish = service_finish,

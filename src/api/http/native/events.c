@@ -156,7 +156,7 @@ enum http_outcome api_events(struct http_call *call)
 {
     const char *service = http_param(call, "service");
     struct err e;
-    if (service != NULL && service_name_check(service, &e) != 0)
+    if (service != NULL && stored_service_name_check(service, &e) != 0)
         return http_fail(call, 400, "%s", e.text);
     if (!http_is_allowed(call, service != NULL ? RIGHT_READ : RIGHT_ANY, service))
         return http_fail(call, 403, "Permission denied");

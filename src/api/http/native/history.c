@@ -20,7 +20,7 @@ enum http_outcome api_history(struct http_call *call)
     struct json j;
     struct err e;
     if (service != NULL) {
-        if (service_name_check(service, &e) != 0)
+        if (stored_service_name_check(service, &e) != 0)
             return http_fail(call, 400, "%s", e.text);
         if (!http_is_allowed(call, RIGHT_READ, service))
             return http_fail(call, 403, "Permission denied");

@@ -15,6 +15,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/number.h"
 #include "base/writer.h"
@@ -134,7 +135,7 @@ int override_parse(const char *service, const char *id, const struct override_re
     *out = (struct override){0};
     if (service == NULL)
         return parse_for_host(id, q, out, e);
-    int rc = service_name_check(service, e);
+    int rc = stored_service_name_check(service, e);
     if (rc != 0)
         return rc;
     label_fold(service, out->service);
@@ -247,6 +248,15 @@ static int parse_with_key(const char *key, const struct override_request *q, str
     if (strcmp(key, canonical) != 0)
         return err_set(e, ERR_FORMAT, "invalid key: expected \"%.128s\"", canonical);
     return 0;
+}
+
+bool override_is_malformed_drain(const struct registry_setting *s)
+{
+    const char *name = ascii_after_prefix(s->key, "host/");
+    struct override_host host;
+    if (s->kind != SETTING_OVERRIDE || name == NULL || override_host_parse(name, &host, NULL) != 0)
+        return false;
+    return strcmp(name, host.text) != 0;
 }
 
 int override_decode(const struct registry_setting *s, struct override *out, struct err *e)

@@ -56,6 +56,18 @@ static size_t without_number(const char *name, size_t len)
     return has_number ? start - 1 : len;
 }
 
+/* Writes what stands for the token in TOKEN@HOST, given the first `len` bytes of its name. The result is the key of a
+ * drain and is parsed again, so it must not end with a number. A name with several numbers, such as shop-v2.1.0, is
+ * no successor and stays apart from other tokens, as shop-v2.1_0. */
+static char *token_stem(const char *name, size_t len, char out[OVERRIDE_TOKEN_MAX + 1])
+{
+    size_t stem_len = without_number(name, len);
+    cstr_from_bytes(out, name, len);
+    bool has_several_numbers = without_number(name, stem_len) < stem_len;
+    out[stem_len] = has_several_numbers ? '_' : '\0';
+    return out;
+}
+
 int override_host_parse(const char *text, struct override_host *out, struct err *e)
 {
     const char *at = strrchr(text, '@');
@@ -63,22 +75,23 @@ int override_host_parse(const char *text, struct override_host *out, struct err 
     int rc = parse_plain(at != NULL ? at + 1 : text, out, e);
     if (rc != 0 || at == NULL)
         return rc;
-    size_t token_len = without_number(text, (size_t)(at - text));
+    char stem[OVERRIDE_TOKEN_MAX + 1] = "";
+    if (is_token_name(text, (size_t)(at - text)))
+        token_stem(text, (size_t)(at - text), stem);
     size_t size = strlen(out->text) + 1;
-    out->prefix_len = token_len + 1;
-    if (!is_token_name(text, token_len) || out->prefix_len + size > sizeof(out->text))
+    out->prefix_len = strlen(stem) + 1;
+    if (stem[0] == '\0' || out->prefix_len + size > sizeof(out->text))
         return err_set(e, ERR_BADARG, "invalid host \"%.64s\": expected ADDRESS or TOKEN@ADDRESS", text);
     memmove(out->text + out->prefix_len, out->text, size);
-    memcpy(out->text, text, token_len);
-    out->text[token_len] = '@';
+    memcpy(out->text, stem, strlen(stem));
+    out->text[strlen(stem)] = '@';
     return 0;
 }
 
 static void format_own_host(const char *token, const char *host, char out[ADDRESS_TEXT_MAX])
 {
     char stem[OVERRIDE_TOKEN_MAX + 1];
-    cstr_from_bytes(stem, token, without_number(token, strnlen(token, OVERRIDE_TOKEN_MAX)));
-    snprintf(out, ADDRESS_TEXT_MAX, "%.63s@%.160s", stem, host);
+    snprintf(out, ADDRESS_TEXT_MAX, "%.63s@%.160s", token_stem(token, strnlen(token, OVERRIDE_TOKEN_MAX), stem), host);
 }
 
 size_t override_own_hosts(const struct instance *i, char out[OWN_HOSTS_MAX][ADDRESS_TEXT_MAX])

@@ -3,7 +3,6 @@
 #include <string.h>
 
 #include "base/minmax.h"
-#include "model/registry/emit.h"
 #include "model/registry/setting/write.h"
 
 #define DIGITS_MAX 18 /* fits the signed integers of RESP */
@@ -57,14 +56,5 @@ int shared_config_event(struct registry *r, const struct event *ev, uint64_t now
 {
     const struct registry_setting setting = {
         .kind = SETTING_CONFIG, .key = SHARED_CONFIG_KEY, .value = ev->u.config.text, .len = ev->u.config.len};
-    struct shared_version version;
-    struct err e;
-    int rc = effects_reserve(out, 1, 1);
-    if (rc != 0)
-        return rc;
-    if (shared_config_decode(&setting, &version, &e) != 0) { /* A writer of etcd has used up the digits. */
-        reply_err(r, out, ev->request, &e);
-        return 0;
-    }
     return setting_submit(r, ev, &setting, now_ms, out);
 }

@@ -246,10 +246,16 @@ static int start_if_oldest(struct registry *r, struct setting_write *w, uint64_t
 int setting_submit(struct registry *r, const struct event *ev, const struct registry_setting *s, uint64_t now_ms,
                    struct effects *out)
 {
-    must(strlen(s->key) <= SETTING_KEY_MAX && s->len <= SETTING_VALUE_MAX);
     int rc = reserve_effects(NULL, out);
     if (rc != 0)
         return rc;
+    /* Every node decodes a stored setting, now and at each start. */
+    union setting_value value;
+    struct err e;
+    if (setting_decode(s, &value, &e) != 0) {
+        reply_error(r, out, ev->request, ERR_BADARG, "cannot store the %s: %s", setting_kind_name(s->kind), e.text);
+        return 0;
+    }
     struct setting_write *w = write_new(r, s, now_ms);
     if (w == NULL)
         return ERR_NOMEM;

@@ -21,9 +21,9 @@ extern const struct setting_handler shared_config_handler;
 /* Handles EVENT_CONFIG. */
 int shared_config_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 
-/* Writes or deletes a valid setting for the client of `ev`, and replies after the commit. In a cluster, the
- * client must first have waited for EVENT_SYNC, because a request that changes nothing is answered from the local
- * replica. Follows the contract of registry_step. */
+/* Writes or deletes a setting for the client of `ev`, and replies after the commit, or at once with ERR_BADARG if the
+ * setting cannot be decoded. In a cluster, the client must first have waited for EVENT_SYNC, because a request that
+ * changes nothing is answered from the local replica. Follows the contract of registry_step. */
 int setting_submit(struct registry *r, const struct event *ev, const struct registry_setting *s, uint64_t now_ms,
                    struct effects *out) MUST_CHECK;
 /* Returns whether an update of the store concerns a setting, and must be passed to setting_store_event. */

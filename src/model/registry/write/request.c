@@ -25,7 +25,7 @@
 static void reply_not_found(struct registry *r, const struct event *ev, struct effects *out)
 {
     struct err x;
-    if (service_name_check(ev->service, &x) != 0 || instance_id_check(ev->id, &x) != 0)
+    if (stored_service_name_check(ev->service, &x) != 0 || instance_id_check(ev->id, &x) != 0)
         reply_err(r, out, ev->request, &x);
     else if (ev->type == EVENT_DEREGISTER)
         reply_ok(r, out, ev->request); /* Deregistering an unknown instance succeeds with removed = false. */

@@ -103,6 +103,7 @@ def test_health_is_consuls_and_raises_no_alert(importer, consul):
 
 def test_invalid_entries_are_skipped_and_reported_once(importer, consul):
     consul.add("we b", "10.0.0.1")
+    consul.add("shop..prod", "10.0.0.1")
     consul.add("web", "/run/web.sock")
     consul.add("web", "10.0.0.2", 70000)
     consul.add("web", "", 0, SocketPath="/run/web.sock")
@@ -110,7 +111,7 @@ def test_invalid_entries_are_skipped_and_reported_once(importer, consul):
     s = importer()
     consul.add("web", "10.0.0.4", SocketPath="/run/web.sock")
     wait_addresses(s, "web", ["10.0.0.3", "10.0.0.4"])
-    assert len(s.wait_log("import_skipped")) == 4 == metrics(s)["rollcall_consul_import_skipped_total"]
+    assert len(s.wait_log("import_skipped")) == 5 == metrics(s)["rollcall_consul_import_skipped_total"]
     assert "only on a Unix socket" in s.log()
 
 

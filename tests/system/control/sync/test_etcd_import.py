@@ -98,6 +98,12 @@ def test_invalid_value_is_logged_once(importer, etcd):
     assert len(lines) == 1 and "/svc/web/a" in lines[0] and "a number from 0 to 65535" in lines[0]
 
 
+def test_service_name_with_consecutive_dots_is_skipped(importer, etcd):
+    etcd.ctl("put", "/svc/shop..prod/a", "10.0.0.1:80")
+    s = importer()
+    assert "two dots" in s.wait_log("import_skipped")[0] and s.call("LIST") == []
+
+
 def test_skydns_key_is_served_or_reported(importer, etcd):
     host = {"host": "10.0.0.1"}
     for key, value in ("web/eu/r1/x", host), ("web/*", host), ("a.web", host), ("txt", {"text": "hi"}):
