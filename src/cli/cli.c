@@ -8,6 +8,7 @@
 #include "cli/input/suggest.h"
 #include "cli/json.h"
 #include "client/cmdline/screen.h"
+#include "model/registry/store.h"
 
 const struct cli_command *cli_find_command(const char *name)
 {
@@ -76,9 +77,22 @@ int cli_unexpected_reply(struct reply *r)
     return cli_fail(CLI_UNREACHABLE, "unexpected reply format; check that the client and server versions match");
 }
 
+/* Frees an UNAVAILABLE reply before the request is repeated, or moves it to `unconfirmed` if the write may yet take
+ * effect. */
+static void set_aside(struct reply *refusal, struct reply *unconfirmed)
+{
+    if (strstr(refusal->text, STORE_UNCONFIRMED) == NULL) {
+        reply_fini(refusal);
+        return;
+    }
+    reply_fini(unconfirmed);
+    *unconfirmed = *refusal;
+}
+
 /* Connects and sends a request. After an I/O error or an UNAVAILABLE reply, repeats it at the next server, with at most
  * one attempt per configured server. Returns 0 with a reply, which may be an error reply, or an error of the client. */
-static int call_with_failover(struct client *c, const char *const *argv, size_t n, struct reply *out, struct err *e)
+static int call_with_failover(struct client *c, const char *const *argv, size_t n, struct reply *out,
+                              struct reply *unconfirmed, struct err *e)
 {
     for (size_t servers_left = client_server_count(c);; servers_left--) {
         int rc = client_open(c, e);
@@ -91,25 +105,34 @@ static int call_with_failover(struct client *c, const char *const *argv, size_t 
             continue; /* client_call has moved to the next server. */
         if (rc != 0 || !reply_is_unavailable(out))
             return rc;
-        reply_fini(out);
+        set_aside(out, unconfirmed);
         client_failover(c);
     }
 }
 
-/* Like call_with_failover. With cli->retries, it starts over after a pause while the last server is unavailable. */
+/* Like call_with_failover. With cli->retries, it starts over after a pause while the last server is unavailable. If it
+ * gives up, an unconfirmed write takes the place of later errors, which may say that nothing has changed. */
 static int call_with_retries(struct cli *cli, struct client *c, const char *const *argv, size_t n, struct reply *out,
                              struct err *e)
 {
     struct backoff backoff = backoff_new();
-    for (;;) {
-        int rc = call_with_failover(c, argv, n, out, e);
-        bool is_refused = rc == 0 && reply_is_unavailable(out);
-        if (!is_refused || !cli->retries || backoff_is_exhausted(&backoff))
-            return rc;
-        reply_fini(out);
+    struct reply unconfirmed = {.text = NULL};
+    int rc = call_with_failover(c, argv, n, out, &unconfirmed, e);
+    while (rc == 0 && reply_is_unavailable(out) && cli->retries && !backoff_is_exhausted(&backoff)) {
+        set_aside(out, &unconfirmed);
         client_failover(c);
         backoff_sleep(&backoff);
+        rc = call_with_failover(c, argv, n, out, &unconfirmed, e);
     }
+    bool has_given_up = rc != 0 || reply_is_unavailable(out);
+    if (!has_given_up || unconfirmed.text == NULL) {
+        reply_fini(&unconfirmed);
+        return rc;
+    }
+    if (rc == 0)
+        reply_fini(out);
+    *out = unconfirmed;
+    return 0;
 }
 
 int cli_request_unchecked(struct cli *cli, const char *const *argv, size_t n, struct reply *out)

@@ -514,7 +514,8 @@ static bool report_all_rejected(struct core *c, const struct loop_time *t)
 /* Returns whether this is the result of an operation without a ticket, which the registry does not track. */
 static bool is_untracked(const struct store_update *update)
 {
-    return update->ticket == 0 && (update->kind == UPDATE_DONE || update->kind == UPDATE_FAILED);
+    bool has_failed = update->kind == UPDATE_FAILED || update->kind == UPDATE_OUTCOME_UNKNOWN;
+    return update->ticket == 0 && (update->kind == UPDATE_DONE || has_failed);
 }
 
 /* Polls the store, and passes at most `max` of its updates to the registry. Returns true if none remain, or false if

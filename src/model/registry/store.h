@@ -205,8 +205,10 @@ typedef int store_record_fn(const struct store_record *rec, void *arg);
 enum store_update_kind {
     UPDATE_DONE,   /* Committed. For STORE_PROXY, the owner's reply is in `code`, `text` and `lease_ms`. */
     UPDATE_FAILED, /* Nothing was written; ERR_LIMIT means overload. For STORE_PROXY, the owner is unavailable. */
+    /* The write may have committed or still could. If so, a cluster store sends UPDATE_REPLICATED, and a file has the
+     * write when it is loaded after a crash. */
+    UPDATE_OUTCOME_UNKNOWN,
     /* The remaining kinds occur only in a cluster. */
-    UPDATE_OUTCOME_UNKNOWN, /* The write may have committed or still could; if so, UPDATE_REPLICATED follows. */
     /* `record` is the new stored value of an instance or setting, from another node or from a write that this node had
      * abandoned. The store and the registry both cancel any in-flight write of it with an older `base`, including one
      * submitted before this update is processed, and that write gets no result. A deletion does not cancel a write with
@@ -238,7 +240,9 @@ struct store_update {
     bool is_read_only;              /* For UPDATE_FAILED: the store accepts no writes until an operator intervenes. */
 };
 
-#define STORE_READ_ONLY_MESSAGE "the store is read-only, so nothing has changed; `rollcall status store` shows why"
+#define STORE_READ_ONLY_MESSAGE   "the store is read-only, so nothing has changed; `rollcall status store` shows why"
+#define STORE_UNCONFIRMED         "the store did not confirm the write" /* The client looks for these words. */
+#define STORE_UNCONFIRMED_MESSAGE "the outcome is unknown: " STORE_UNCONFIRMED ", which may yet take effect; try again"
 
 struct store_status {
     uint64_t registry_id;      /* ID of the stored registry, which changes if it is recreated; 0 if unknown. */

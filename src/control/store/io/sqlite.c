@@ -10,8 +10,9 @@
  * computes the downtime.
  *
  * Failure handling:
- * - If a transaction fails, its writes complete as failed. Later transactions and heartbeats are still attempted, so
- *   recovery is automatic. The first failure and the recovery are logged.
+ * - If a transaction fails, its writes complete as failed, or with an unknown outcome if it has reached the WAL. Later
+ *   transactions and heartbeats are still attempted, so recovery is automatic. The first failure and the recovery are
+ *   logged.
  * - If the disk hangs, writes and their clients wait, and writes beyond PENDING_MAX are rejected. Lease expiries and
  *   health changes must not wait, or DNS would return dead instances. After HANG_MS they complete as failed, so the
  *   registry applies and resubmits them. If the first write succeeded after all, the duplicate is harmless.
@@ -190,8 +191,9 @@ static void commit_group(struct sqlite_store *s, struct queue *group)
     struct err e;
     pthread_mutex_lock(&s->file_lock);
     int rc = sqlite_file_commit(s->file, group->first, &s->kv_in_flight, &e);
+    enum store_update_kind failure = sqlite_file_is_in_doubt(s->file) ? UPDATE_OUTCOME_UNKNOWN : UPDATE_FAILED;
     for (struct sqlite_write *w = group->first; w != NULL; w = w->next) {
-        w->is_committed = rc == 0;
+        w->outcome = rc == 0 ? UPDATE_DONE : failure;
         w->is_read_only = sqlite_file_read_only_reason(s->file) != NULL;
         /* Use the maximum, because the write of a static instance's health state may carry no revision. */
         s->revision = MAX(s->revision, w->revision);
@@ -562,8 +564,7 @@ static size_t sqlite_poll(struct store *store, struct store_update *out, size_t 
     }
     for (; n < cap && s->done.n > 0; n++) {
         struct sqlite_write *w = queue_pop(&s->done);
-        out[n] = (struct store_update){.kind = w->is_committed ? UPDATE_DONE : UPDATE_FAILED, .ticket = w->ticket};
-        out[n].is_read_only = w->is_read_only;
+        out[n] = (struct store_update){.kind = w->outcome, .ticket = w->ticket, .is_read_only = w->is_read_only};
         free(w);
     }
     if (check_hung(s))

@@ -44,6 +44,7 @@ struct sqlite_file {
     bool is_in_use;       /* Set by the first load or commit; enables heartbeats. */
     bool has_heartbeat;   /* This process has reserved its revisions with a heartbeat. */
     bool is_full;         /* The latest SQLite error was a lack of disk space. */
+    bool is_in_doubt;     /* See sqlite_file_is_in_doubt. */
     uint64_t reopen_ms;   /* monotonic time before which a read-only file is not reopened */
     uint64_t revision;    /* starting revision for the registry */
     uint64_t downtime_ms; /* time from the previous server's last heartbeat to the open; UINT64_MAX if unknown */
@@ -223,6 +224,11 @@ uint64_t sqlite_file_registry_id(const struct sqlite_file *f)
     return f->mark.registry_id;
 }
 
+bool sqlite_file_is_in_doubt(const struct sqlite_file *f)
+{
+    return f->is_in_doubt;
+}
+
 const char *sqlite_file_read_only_reason(const struct sqlite_file *f)
 {
     if (!f->database.is_read_only)
@@ -312,11 +318,20 @@ static int begin_transaction(struct sqlite_file *f, struct err *e)
     return 0;
 }
 
+static bool has_write_failed(sqlite3 *db)
+{
+    int code = sqlite3_extended_errcode(db);
+    return code == SQLITE_FULL || code == SQLITE_IOERR_WRITE;
+}
+
 /* Commits if `code`, the result of the transaction's writes, is SQLITE_OK. Otherwise rolls back. Returns 0 or ERR_*. */
 static int end_transaction(struct sqlite_file *f, int code, uint64_t commit_number, struct err *e)
 {
-    if (code == SQLITE_OK)
+    if (code == SQLITE_OK) {
         code = sqlite_writer_commit(&f->writer, commit_number);
+        /* Only a failed write proves that the WAL lacks the transaction's last frame. */
+        f->is_in_doubt = code != SQLITE_OK && !has_write_failed(f->database.db);
+    }
     if (code == SQLITE_OK)
         return 0;
     int rc = db_error(f, e);
@@ -327,6 +342,7 @@ static int end_transaction(struct sqlite_file *f, int code, uint64_t commit_numb
 int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kv *kv, struct err *e)
 {
     int rc = begin_use(f, e);
+    f->is_in_doubt = false;
     if (rc == 0)
         rc = begin_transaction(f, e);
     if (rc != 0)

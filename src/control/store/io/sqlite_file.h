@@ -34,6 +34,9 @@ int sqlite_file_kv_each(struct sqlite_file *f, kv_visit_fn *each, void *arg, str
 /* Commits the list of writes and all entries of `kv` atomically. If it returns 0, the transaction is on disk. */
 int sqlite_file_commit(struct sqlite_file *f, const struct sqlite_write *writes, const struct kv *kv,
                        struct err *e) MUST_CHECK;
+/* Returns true if that call has failed although its transaction may be complete in the WAL, as after a failed fsync. A
+ * crash before the next transaction would then commit it. */
+bool sqlite_file_is_in_doubt(const struct sqlite_file *f);
 /* Commits the current time and the registry's current `revision`, and purges expired re-registration blocks if many
  * have been added. Does nothing before the first load or commit. If the file is read-only, it first tries to reopen it
  * for writing. Returns 0 or an error. */

@@ -13,11 +13,11 @@ struct sqlite_write {
     enum store_op_kind kind;
     uint8_t state, finding;
     struct stored_evidence evidence;
-    uint32_t drains;   /* enum drain */
-    bool is_committed; /* The transaction succeeded. */
-    bool is_read_only; /* It failed because the file is open for reading only. */
-    bool is_forced;    /* The change takes effect even if the write fails, and is then retried. */
-    bool is_abandoned; /* already reported as failed, because the disk hung during the commit */
+    uint32_t drains;                /* enum drain */
+    enum store_update_kind outcome; /* of the transaction: UPDATE_DONE, UPDATE_FAILED or UPDATE_OUTCOME_UNKNOWN */
+    bool is_read_only;              /* It failed because the file is open for reading only. */
+    bool is_forced;                 /* The change takes effect even if the write fails, and is then retried. */
+    bool is_abandoned;              /* already reported as failed, because the disk hung during the commit */
     uint16_t port, weight, priority;
     uint32_t lease_ms;
     const char *service, *id; /* All strings point into `bytes`. */

@@ -294,7 +294,7 @@ static const char *failure_message(const struct registry *r, const struct op *op
     if (op->kind == STORE_SYNC)
         return sync_failed_message(r);
     if (update->kind == UPDATE_OUTCOME_UNKNOWN)
-        return "the store did not confirm the write, which may have been applied or may be applied later; try again";
+        return STORE_UNCONFIRMED_MESSAGE;
     if (op->cause == OP_REPORT)
         return "cannot write the new state to the store yet; the server will retry";
     if (update->code == ERR_LIMIT)

@@ -318,7 +318,7 @@ static const char *failure_message(const struct store_update *update)
     if (update->is_read_only)
         return STORE_READ_ONLY_MESSAGE;
     if (update->kind == UPDATE_OUTCOME_UNKNOWN)
-        return "the store did not confirm the write, which may have been applied or may be applied later; try again";
+        return STORE_UNCONFIRMED_MESSAGE;
     return "cannot write the change to the store; nothing has changed, try again";
 }
 

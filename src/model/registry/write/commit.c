@@ -87,12 +87,14 @@ static void count_put(struct registry *r, const struct op *op, enum change_kind 
         r->counts.state_changes++;
 }
 
-/* Replies to a write that the store has refused. `what` names it, such as "registration". */
+/* Replies to a write that the store has not committed. `what` names it, such as "registration". */
 static void reply_unwritten(struct registry *r, const struct op *op, const struct store_update *update,
                             const char *what, struct effects *out)
 {
     if (update->is_read_only)
         reply_error(r, out, op->request, ERR_BLOCKED, STORE_READ_ONLY_MESSAGE);
+    else if (update->kind == UPDATE_OUTCOME_UNKNOWN)
+        reply_error(r, out, op->request, ERR_UNAVAILABLE, STORE_UNCONFIRMED_MESSAGE);
     else
         reply_error(r, out, op->request, ERR_UNAVAILABLE,
                     "cannot write the %s to the store; nothing has changed, try again", what);

@@ -104,6 +104,40 @@ def test_disk_fault_rejects_only_writes(faulty, op, error):
     assert [instance(s, "web", i)["state"] for i in "ab"] == ["passing", "draining"]
 
 
+WRITES = [("REGISTER", "web", "10.0.0.2", 80), ("DRAIN", "web", "a"), ("DEREGISTER", "web", "a"),
+          ("HOST", "10.0.0.1", "DRAIN")]
+
+
+@pytest.mark.parametrize("error", [errno.EIO, errno.ENOSPC], ids=errno.errorcode.get)
+def test_outcome_of_a_failed_sync_is_unknown(faulty, error):
+    s, disk = faulty
+    disk.fail("sync", error)
+    for words in WRITES:
+        assert "the outcome is unknown" in call(s, *words)
+
+
+@pytest.mark.parametrize("error", [errno.EIO, errno.ENOSPC], ids=errno.errorcode.get)
+def test_failed_write_changes_nothing_even_after_a_crash(faulty, error):
+    s, disk = faulty
+    disk.fail("write", error)
+    for words in WRITES:
+        assert "nothing has changed" in call(s, *words)
+    s.kill()
+    disk.heal()
+    assert s.restart().query_records(NAME, "A") == ["10.0.0.1"]
+
+
+def test_client_reports_an_unknown_outcome_and_not_a_later_failure(faulty):
+    s, disk = faulty
+    disk.fail("sync", errno.EIO)
+    other, other_disk = faulty_server(seed=1)
+    with running(other):
+        other_disk.fail("write", errno.EIO)
+        servers = f"{s.registry_host}:{s.registry_port},{other.registry_host}:{other.registry_port}"
+        done = s.cli("-s", servers, "drain", "--host", "10.0.0.1", check=False)
+        assert other_disk.faults("write") > 0 and "the outcome is unknown" in done.stderr
+
+
 def test_refused_registration_leaves_no_service(faulty):
     s, disk = faulty
     disk.fail("sync", errno.EIO)
