@@ -9,7 +9,6 @@
 
 #include "base/array.h"
 #include "base/hash.h"
-#include "base/must.h"
 #include "base/text/ascii.h"
 #include "base/text/cstr.h"
 #include "base/text/host_port.h"
@@ -87,7 +86,8 @@ static const struct json_pos *position_of(const struct definition *def, const st
 }
 
 /* Reports why spec_new has rejected the definition, at the source position of the invalid value. spec_new does not say
- * which value that is, so this adds one at a time until validation fails. Always returns an error. */
+ * which value that is, so this adds one at a time until validation fails. Returns 0 if it never does, because
+ * a default is at fault. */
 static int locate_error(struct service_reader *r, const struct definition *def, uint32_t lease_ms)
 {
     struct spec_input in = {.address = def->address.text, .port = "1", .lease_ms = lease_ms};
@@ -105,7 +105,6 @@ static int locate_error(struct service_reader *r, const struct definition *def, 
             attribute_add(&in, &lists, id, item->key, item->value);
             rc = validate_at(r, &in, position_of(def, item));
         }
-    must(rc != 0);
     return rc;
 }
 
@@ -152,9 +151,10 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
     rc = spec_new(&in, r->options->limits, out, &cause);
     if (rc == ERR_NOMEM)
         return decoder_nomem(d);
-    if (rc != 0)
-        return locate_error(r, def, in.lease_ms);
-    return 0;
+    if (rc == 0)
+        return 0;
+    int located = locate_error(r, def, in.lease_ms);
+    return located != 0 ? located : json_pos_error(&d->text, p, rc, "%s", cause.text);
 }
 
 #define STAYS_REGISTERED "an instance stays registered as long as its file defines it"
