@@ -206,10 +206,11 @@ static void report_change(struct core *c, const struct effect *x, const struct l
         c->callbacks.log(c->callbacks.arg, x);
 }
 
-/* Passes a changed setting to its callback and, unless the change is hidden from watchers (is_quiet), to the watchers
- * and the log. */
+/* Passes a changed setting to the publisher, to its callback and, unless the change is hidden from watchers (is_quiet),
+ * to the watchers and the log. */
 static void apply_setting(struct core *c, const struct effect *x, const struct loop_time *t)
 {
+    publish_effect(c->deps.publisher, x);
     if (c->callbacks.setting != NULL)
         c->callbacks.setting(c->callbacks.arg, x->u.setting.setting);
     if (!x->u.setting.is_quiet)

@@ -63,7 +63,8 @@ static bool is_reserved(const struct registry *r, const char *name, const char *
 bool registry_name_is_reserved(const struct registry *r, const char *name, const struct instance_spec *d)
 {
     char token[AUTHOR_SIZE];
-    return is_reserved(r, name, token_stem(cstr_or_empty(spec_token(d)), token));
+    const char *author = d != NULL ? spec_token(d) : NULL;
+    return is_reserved(r, name, token_stem(cstr_or_empty(author), token));
 }
 
 /* ── deciding ── */

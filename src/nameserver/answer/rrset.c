@@ -190,12 +190,17 @@ static inline uint8_t *put_label(uint8_t *at, const char *text, size_t len)
     return at + 1 + len;
 }
 
-/* Appends ID.SERVICE.DOMAIN, with "all." in front if the ID is a reserved label. The service has a capital for each bit
- * of `upper_case`, but '-' for '_', because a target is a host name (RFC 952, RFC 1123), in which clients reject '_'.
- * The length limits on names and domains ensure that the result is valid. */
-static void put_target(struct buf *out, const char *id, const char *service, uint64_t upper_case,
+/* Appends ID.SERVICE.DOMAIN for a member, with "all." in front if the ID is a reserved label. A NULL `id` stands for
+ * all.ID with the exact ID. The service has a capital for each bit of `upper_case`, but '-' for '_', because a target is
+ * a host name (RFC 952, RFC 1123), in which clients reject '_'. The length limits on names and domains ensure that the
+ * result is valid. */
+static void put_target(struct buf *out, const struct member *m, const char *id, uint64_t upper_case,
                        const struct dns_name *apex)
 {
+    bool is_taken = id == NULL;
+    if (is_taken)
+        id = m->spec->id;
+    const char *service = m->service->label;
     size_t id_len = strlen(id);
     size_t service_len = strlen(service);
     size_t len_max = (1 + strlen(LABEL_ALL)) + (1 + id_len) + (1 + service_len) + apex->len;
@@ -204,7 +209,7 @@ static void put_target(struct buf *out, const char *id, const char *service, uin
         return;
     uint8_t *at = start;
     bool may_be_reserved = id_len == strlen(LABEL_ALL) || id_len == strlen(LABEL_PEERS); /* Saves most calls. */
-    if (may_be_reserved && label_is_reserved(id))
+    if (is_taken || (may_be_reserved && label_is_reserved(id)))
         at = put_label(at, LABEL_ALL, strlen(LABEL_ALL));
     at = put_label(at, id, id_len);
     uint8_t *letters = at + 1;
@@ -245,7 +250,7 @@ static void add_srv_record(const struct rrset_builder *b, struct template_set_so
     wire_put16(head, rr->priority);
     wire_put16(head + SRV_PORT_AT, port_of(b->name, m));
     buf_append(&s->bytes, head, sizeof(head));
-    put_target(&s->bytes, m->target, m->service->label, b->view.list->upper_case, &b->domain->apex);
+    put_target(&s->bytes, m, m->target, b->view.list->upper_case, &b->domain->apex);
     template_source_end_rr(s, rr);
     uint32_t ttl_s = ttl_of(b, a);
     set->ttl_s =
@@ -285,7 +290,7 @@ void rrset_add_pointers(const struct response *resp, struct template_source *s, 
         const struct member *m = sample->members[i];
         const struct member_list *list = name_list(m->service);
         struct template_rr *rr = template_source_begin_rr(s);
-        put_target(&s->bytes, m->spec->id, m->service->label, list->upper_case, &domain->apex);
+        put_target(&s->bytes, m, m->target != NULL ? m->spec->id : NULL, list->upper_case, &domain->apex);
         template_source_end_rr(s, rr);
         if (s->failed)
             return;

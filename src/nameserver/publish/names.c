@@ -261,6 +261,20 @@ static int apply_layout(struct publisher *p, struct snapshot *snap, struct pub_n
     return rc;
 }
 
+/* Makes SRV records refer to an instance as all.ID.node while a host has the name ID.node. */
+static void retarget_namesake(struct publisher *p, const struct snapshot *snap, const struct pub_name *n)
+{
+    struct member *m = name_list(&n->shared)->namesake;
+    if (m == NULL)
+        return;
+    bool has_stated_target = m->target != NULL && m->target != m->spec->id;
+    const char *target = pub_label_is_static(p, snap, n) ? NULL : m->spec->id;
+    if (!has_stated_target && m->target != target) {
+        m->target = target;
+        pub_member_mark_dirty(p, m);
+    }
+}
+
 /* Swaps in the name's draft, and applies its layout. */
 static int publish_existing(struct publisher *p, struct snapshot *snap, struct pub_name *n, bool is_add_only)
 {
@@ -282,6 +296,8 @@ static int publish_existing(struct publisher *p, struct snapshot *snap, struct p
     rc = apply_layout(p, snap, n, layout, is_add_only);
     if (is_stated)
         pub_stated_retarget(p, snap, n, previous);
+    else if (name_is_of_node(&n->shared))
+        retarget_namesake(p, snap, n);
     return rc;
 }
 
@@ -297,7 +313,9 @@ int pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name
     p->visits++;
     bool exists = !is_removed(n);
     if (exists) {
-        int rc = publish_existing(p, snap, n, false);
+        int rc = pub_nodes_review_label(p, snap, n);
+        if (rc == 0)
+            rc = publish_existing(p, snap, n, false);
         if (rc != 0)
             return rc;
     }
@@ -308,6 +326,7 @@ int pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name
     if (!exists && !has_other_names) {
         must(pub_name_install(p, snap, n, 0) == 0);
         pub_name_retire(p, n);
+        return pub_nodes_review_label(p, snap, n); /* `n` stays readable until the end of the flush. */
     }
     return 0;
 }

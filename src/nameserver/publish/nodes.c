@@ -1,5 +1,8 @@
 /* The DNS names of the cluster nodes and of the named hosts, and the reverse names of the latter. They are static
- * names, so a query needs no code of its own for them. */
+ * names, so a query needs no code of its own for them.
+ *
+ * HOST.node can also be an ID or a tag of a service called node, as the exporters of Prometheus often are. The service
+ * has the name, unless it is that of a cluster node or of an invited host. */
 #include "config.h" /* _GNU_SOURCE */
 
 #include "nameserver/publish/private.h"
@@ -42,20 +45,23 @@ bool pub_reverse_name(const char *address, struct dns_name *out)
 
 struct host_record {
     uint16_t type; /* 0 for no record. */
+    bool is_held;  /* The name exists even without a record, which keeps it from the service `node`. */
     const uint8_t *rdata;
     size_t len;
 };
 
-/* Publishes a static name with one record. The caller retires the template that it replaces. */
+/* Publishes a static name with at most one record. The caller retires the template that it replaces. */
 static int publish_record(struct publisher *p, struct snapshot *snap, const struct dns_name *apex,
                           const struct dns_name *name, struct host_record record)
 {
     template_source_reset(&p->source);
-    if (template_source_begin_set(&p->source, record.type, snap->domains[0].failover.ttl_s) == NULL) /* [dns] ttl */
-        return ERR_NOMEM;
-    struct template_rr *rr = template_source_begin_rr(&p->source);
-    buf_append(&p->source.bytes, record.rdata, record.len);
-    template_source_end_rr(&p->source, rr);
+    if (record.type != 0) {
+        if (template_source_begin_set(&p->source, record.type, snap->domains[0].failover.ttl_s) == NULL) /* [dns] ttl */
+            return ERR_NOMEM;
+        struct template_rr *rr = template_source_begin_rr(&p->source);
+        buf_append(&p->source.bytes, record.rdata, record.len);
+        template_source_end_rr(&p->source, rr);
+    }
     struct node_state state = {.role = NODE_PLAIN};
     struct answer_node *n;
     if (template_new(&p->source, &state.tmpl) != 0)
@@ -77,28 +83,55 @@ static int set_record(struct publisher *p, struct snapshot *snap, const struct d
     if (is_published && !n->is_host)
         return 0;
     struct response_template *old = is_published ? atomic_load(&n->tmpl) : NULL;
-    if (record.type != 0 && publish_record(p, snap, apex, name, record) != 0)
+    bool exists = record.type != 0 || record.is_held;
+    if (exists && publish_record(p, snap, apex, name, record) != 0)
         return ERR_NOMEM;
-    if (record.type == 0 && is_published)
+    if (!exists && is_published)
         snapshot_unpublish(p->db, snap, apex, n);
+    if (exists != is_published)
+        p->zone_version++;
     if (old != NULL)
         retire(&p->db->batch, &old->retired);
     p->visits++;
     return 0;
 }
 
-/* Returns true if the name of a host would hide one of a service. */
-static bool hides_service(const struct publisher *p, const struct snapshot *snap, const struct snapshot_domain *d,
-                          const char *host)
+/* Returns true if the service `node` has an instance with the host's name as its ID, and with no other address. */
+static bool has_twin(const struct publisher *p, const struct host_claim *c)
+{
+    char text[ADDRESS_TEXT_MAX];
+    const struct instance *namesake = registry_find(p->registry, NODE_LABEL, c->parts[CLAIM_NAME].text);
+    if (namesake == NULL || spec_extra(namesake->spec)->n_addresses > 0)
+        return false;
+    return strcmp(spec_address(namesake->spec, text), c->parts[CLAIM_ADDRESS].text) == 0;
+}
+
+/* Returns true if a host leaves its name to a service. */
+static bool yields_to_service(const struct publisher *p, const struct snapshot *snap, const struct snapshot_domain *d,
+                              const struct host_claim *c)
 {
     if (is_node_domain(&d->apex)) /* Such a domain is for hosts, unless it is the site's main one. */
         return d == lookup_target_domain(snap) && strstr(d->text, ".consul.") == NULL;
     struct dns_name name;
+    const char *host = c->parts[CLAIM_NAME].text;
     if (label_is_reserved(host) || !pub_node_name(host, &d->apex, &name))
         return true;
+    if (c->parts[CLAIM_NAME].is_proven)
+        return has_twin(p, c);
     const struct pub_name *n = pub_name_at(p, d, &name);
-    bool is_tag = n != NULL && n->shared.kind != NAME_STATED_ID; /* A stated ID still has its name with the suffix. */
-    return is_tag || registry_find(p->registry, "node", host) != NULL;
+    return n != NULL && n->shared.kind != NAME_STATED_ID; /* A stated ID still has its name with the suffix. */
+}
+
+/* Returns true if a host was invited under the name, and the service `node` must not have it while the host is away.
+ * Only that host or an admin can give the name to an instance. */
+static bool is_held_for_host(const struct publisher *p, const char *host)
+{
+    if (label_is_reserved(host) || registry_named_host(p->registry, CLAIM_NAME, host) != NULL)
+        return false;
+    const struct instance *namesake = registry_find(p->registry, NODE_LABEL, host);
+    if (namesake == NULL)
+        return registry_name_is_reserved(p->registry, host, NULL);
+    return !namesake->spec->is_by_admin && registry_name_is_reserved(p->registry, host, namesake->spec);
 }
 
 /* Returns the address of the cluster node or else of the host that has a name in the domain, or "". */
@@ -109,7 +142,7 @@ static const char *address_of(const struct publisher *p, const struct snapshot *
         if (node->is_listed && strcasecmp(node->name, host) == 0)
             return node->host;
     const struct host_claim *c = registry_named_host(p->registry, CLAIM_NAME, host);
-    return c != NULL && !hides_service(p, snap, d, host) ? c->parts[CLAIM_ADDRESS].text : "";
+    return c != NULL && !yields_to_service(p, snap, d, c) ? c->parts[CLAIM_ADDRESS].text : "";
 }
 
 /* Updates the name of a cluster node or a host in each forward domain. Returns 0 or ERR_NOMEM. */
@@ -123,11 +156,12 @@ static int build_name(struct publisher *p, struct snapshot *snap, const char *ho
         struct address a;
         struct host_record record = {0};
         if (address_parse(address_of(p, snap, d, host), &a, NULL) == 0 && a.host == NULL)
-            record = a.has_v4 ? (struct host_record){DNS_A, a.v4, sizeof(a.v4)}
-                              : (struct host_record){DNS_AAAA, a.v6, sizeof(a.v6)};
+            record = a.has_v4 ? (struct host_record){.type = DNS_A, .rdata = a.v4, .len = sizeof(a.v4)}
+                              : (struct host_record){.type = DNS_AAAA, .rdata = a.v6, .len = sizeof(a.v6)};
+        struct pub_name *shadowed = pub_name_at(p, d, &name);
+        record.is_held = shadowed != NULL && !is_node_domain(&d->apex) && is_held_for_host(p, host);
         if (set_record(p, snap, &d->apex, &name, record) != 0)
             return ERR_NOMEM;
-        struct pub_name *shadowed = pub_name_at(p, d, &name);
         if (shadowed != NULL)
             pub_name_reinstall(p, shadowed);
     }
@@ -145,9 +179,8 @@ static bool find_target(const struct publisher *p, const struct snapshot *snap, 
     const struct answer_node *n = snapshot_get(p->db, snap, out, 0);
     if (n != NULL && n->is_host)
         return strcmp(address_of(p, snap, d, c->parts[CLAIM_NAME].text), address) == 0;
-    /* The exporters of Prometheus are often registered as the service `node`, with their hosts' names as IDs. */
     char text[ADDRESS_TEXT_MAX];
-    const struct instance *namesake = registry_find(p->registry, "node", c->parts[CLAIM_NAME].text);
+    const struct instance *namesake = registry_find(p->registry, NODE_LABEL, c->parts[CLAIM_NAME].text);
     return namesake != NULL && strcmp(spec_target(namesake->spec, NULL, text), address) == 0;
 }
 
@@ -160,7 +193,7 @@ static int build_claim(struct publisher *p, struct snapshot *snap, const struct 
     struct host_record record = {0};
     if (registry_may_use(p->registry, FEATURE_HOST_NAMES) &&
         find_target(p, snap, c->parts[CLAIM_ADDRESS].text, &target))
-        record = (struct host_record){DNS_PTR, target.wire, target.len};
+        record = (struct host_record){.type = DNS_PTR, .rdata = target.wire, .len = target.len};
     must(pub_reverse_name(c->parts[CLAIM_ADDRESS].text, &name));
     /* As its own apex, the name gets no parents, which would hide the wildcards of a reverse zone. */
     return set_record(p, snap, &name, &name, record);
@@ -174,7 +207,28 @@ int pub_nodes_build(struct publisher *p, struct snapshot *snap)
     for (const struct host_claim *c = NULL; (c = registry_next_claim(p->registry, c)) != NULL;)
         if (build_claim(p, snap, c) != 0)
             return ERR_NOMEM;
+    const struct pub_name *head = pub_name_find(p, NULL, NAME_SERVICE, NODE_LABEL);
+    if (head == NULL)
+        return 0;
+    LIST_FOR_EACH (const struct pub_name, n, &head->link, link)
+        if (pub_nodes_review_label(p, snap, n) != 0)
+            return ERR_NOMEM;
     return 0;
+}
+
+int pub_nodes_review_label(struct publisher *p, struct snapshot *snap, const struct pub_name *n)
+{
+    bool is_label = n->shared.kind == NAME_LABEL || n->shared.kind == NAME_STATED_ID;
+    if (!is_label || !name_is_of_node(&n->shared) || !node_name_is_valid(n->shared.label))
+        return 0;
+    return build_name(p, snap, n->shared.label);
+}
+
+void pub_nodes_note_token(struct publisher *p)
+{
+    struct pub_name *head = pub_name_find(p, NULL, NAME_SERVICE, NODE_LABEL);
+    if (head != NULL)
+        pub_service_mark_dirty(p, head);
 }
 
 bool pub_nodes_are_outdated(const struct publisher *p)
@@ -202,7 +256,7 @@ int pub_nodes_update(struct publisher *p)
 
 void pub_nodes_note_label(struct publisher *p, const struct pub_name *head, const char *label)
 {
-    if (strcmp(head->shared.label, "node") == 0)
+    if (name_is_of_node(&head->shared))
         registry_review_name(p->registry, label);
 }
 

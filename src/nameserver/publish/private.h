@@ -9,6 +9,8 @@
 #ifndef NAMESERVER_PUBLISH_PRIVATE_H
 #define NAMESERVER_PUBLISH_PRIVATE_H
 
+#include <string.h>
+
 #include "nameserver/answer/db/snapshot.h"
 #include "nameserver/answer/db/spillover.h"
 #include "base/buf.h"
@@ -260,12 +262,23 @@ void pub_spillover_report(struct publisher *p);
 /* Returns when the next spillover report is due (lease clock), or UINT64_MAX if none is pending. */
 uint64_t pub_spillover_next_ms(const struct publisher *p);
 
+#define NODE_LABEL "node"
+
+/* Returns true for the names of the service that shares its place in DNS with the hosts. */
+static inline bool name_is_of_node(const struct member_name *name)
+{
+    return strcmp(name->service->label, NODE_LABEL) == 0;
+}
+
 /* nodes.c: adds, updates or removes the names of all cluster nodes and hosts. Returns 0 or ERR_NOMEM. */
 int pub_nodes_build(struct publisher *p, struct snapshot *snap) MUST_CHECK;
 bool pub_nodes_are_outdated(const struct publisher *p);
 int pub_nodes_update(struct publisher *p) MUST_CHECK; /* Does one step of that work. Returns 0 or ERR_NOMEM. */
-/* Call it when a service gains or loses a normalised tag or ID, because the service `node` precedes the hosts. */
+/* Call it when a service gains or loses a normalised tag or ID, because the service `node` competes with the hosts. */
 void pub_nodes_note_label(struct publisher *p, const struct pub_name *head, const char *label);
+/* If `n` is a tag or an ID of that service, decides whether a host has the name instead. Returns 0 or ERR_NOMEM. */
+int pub_nodes_review_label(struct publisher *p, struct snapshot *snap, const struct pub_name *n) MUST_CHECK;
+void pub_nodes_note_token(struct publisher *p); /* A token has changed, and so may have the invited names. */
 bool pub_reverse_name(const char *address, struct dns_name *out); /* Returns false unless it is an IP address. */
 
 /* virtual.c: copies the virtual addresses. Returns 0 or ERR_NOMEM. Call pub_virtuals_fini in either case. */

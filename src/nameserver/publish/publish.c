@@ -140,6 +140,8 @@ void publish_effect(struct publisher *p, const struct effect *x)
         const struct instance *i = x->u.lease.instance;
         if (i->publish != NULL && i->spec != NULL)
             pub_instance_renewed(p, i);
+    } else if (x->type == EFFECT_SETTING && x->u.setting.setting->kind == SETTING_TOKEN) {
+        pub_nodes_note_token(p);
     }
 }
 

@@ -41,9 +41,8 @@ static void set_target(struct publisher *p, const struct pub_name *n, struct mem
     if (m == NULL)
         return;
     const char *stated = attribute_text(m->spec, ATTRIBUTE_STATED_ID);
-    const char *target = is_stated ? stated : m->spec->id;
-    if (cstr_equal(stated, n->shared.label) && m->target != target) {
-        m->target = target;
+    if (cstr_equal(stated, n->shared.label) && (m->target == stated) != is_stated) {
+        m->target = is_stated ? stated : m->spec->id;
         pub_member_mark_dirty(p, m);
     }
 }

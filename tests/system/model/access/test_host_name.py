@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import signal
 import socket
 
 import pytest
@@ -102,6 +103,81 @@ def test_an_exporter_called_node_leaves_the_host_its_names(server, exporter):
     assert s.query_records(NAME) == ["10.0.0.1"] and reverse(s, "10.0.0.1") == [NAME]
     [record] = s.query_records(s.name("node"), "SRV")
     assert s.query_records(record.split()[3]) == [exporter[0]]
+
+
+def srv_addresses(s):
+    """Returns the addresses of the SRV targets of the service node, as a client finds them that resolves each."""
+    return sorted(a for record in s.query_records(s.name("node"), "SRV") for a in s.query_records(record.split()[3]))
+
+
+RIVALS = [("10.6.6.6", "ID", "App1"), ("10.6.6.6", "ID", "x", "TAG", "app1"),
+          ("10.6.6.6", "ID", "x", "STATED_ID", "app1"), ("10.6.6.6", "ID", "app1", "STATED_ID", "app1"),
+          ("10.0.0.1,fd00::666", "ID", "app1")]
+
+
+def assert_invited_host_keeps_its_name(nodes, admin, address, *options):
+    s = nodes[0]
+
+    def wait_name(addresses):
+        for node in nodes:
+            wait_until(lambda n=node: n.query_records(NAME) == addresses and n.query_records(NAME, "AAAA") == [])
+            wait_until(lambda n=node: srv_addresses(n) == sorted(["10.0.0.8", address.split(",")[0]]))
+            assert len(node.query_records(node.name("all", "node"))) == 2
+            assert node.query_records(node.name("other", "node")) == ["10.0.0.8"]
+
+    rival = s.redis(password=admin.create(s, "monitoring", "write=node"))
+    rival.execute_command("REGISTER", "node", "10.0.0.8", 9100, "ID", "other")
+    rival.execute_command("REGISTER", "node", address, 9100, *options)
+    invited = admin.create(s, "host-app1", "write=web")
+    wait_name([])
+    claim(s, "web", "10.0.0.1", invited)
+    wait_name(["10.0.0.1"])
+    assert reverse(s, "10.0.0.1") == [NAME]
+    admin.cli(s, "deregister", "web", "a")
+    wait_name([])
+    admin.cli(s, "token", "revoke", "host-app1")
+    wait_until(lambda: all(node.query_records(NAME) == [address.split(",")[0]] for node in nodes))
+
+
+@pytest.mark.invariant
+@pytest.mark.parametrize("rival", RIVALS, ids=" ".join)
+def test_service_called_node_cannot_take_an_invited_name(server, tmp_path, rival):
+    s = server()
+    assert_invited_host_keeps_its_name([s], Admin(s, tmp_path), *rival)
+
+
+@pytest.mark.invariant
+def test_service_called_node_cannot_take_an_invited_name_in_a_cluster(cluster, tmp_path):
+    c = cluster(nodes=3)
+    assert_invited_host_keeps_its_name(c.nodes, Admin(c[0], tmp_path), *RIVALS[0])
+
+
+@pytest.mark.invariant
+def test_invited_name_stays_free_after_a_reload_and_a_restart(server, tmp_path):
+    s = server(config="[dns]\nttl = 5s\n", options={"store.type": "sqlite"})
+    admin = Admin(s, tmp_path)
+    admin.create(s, "host-app1", "write=web")
+    s.redis(password=admin.create(s, "monitoring", "write=node")).execute_command("REGISTER", "node", "10.6.6.6", 9100,
+                                                                                  "ID", "app1")
+    s.write("rollcalld.conf", "[dns]\ndomain = service.local, other.test\n")
+    s.signal(signal.SIGHUP)
+    wait_until(lambda: s.query_records("node.other.test") == ["10.6.6.6"])
+    assert s.query_records(NAME) == s.query_records("app1.node.other.test") == []
+    assert s.restart().query_records(NAME) == [] and srv_addresses(s) == ["10.6.6.6"]
+    admin.cli(s, "deregister", "node", "app1")
+    assert s.dns.rcode(NAME) == "NXDOMAIN"
+
+
+def test_exporter_at_the_address_of_an_invited_host_keeps_its_records(server, tmp_path):
+    s = server()
+    admin = Admin(s, tmp_path)
+    claim(s, "web", "10.0.0.1", admin.create(s, "host-app1", "write=web"))
+    s.redis(password=admin.create(s, "monitoring", "write=node")).execute_command("REGISTER", "node", "10.0.0.1", 9100,
+                                                                                  "ID", "app1")
+    for name in NAME, s.name("node"):
+        assert [record.split()[2:] for record in s.query_records(name, "SRV")] == [["9100", NAME]]
+    admin.cli(s, "drain", "node", "app1")
+    assert s.query_records(NAME) == ["10.0.0.1"] and reverse(s, "10.0.0.1") == [NAME]
 
 
 def test_the_files_of_a_standalone_server_name_its_host(server, tmp_path):
