@@ -51,6 +51,20 @@ static void check_health(struct doctor *d, const struct reply *services, const c
     }
 }
 
+/* Warns of each service that a static name keeps out of DNS. One with a dot in its name is not meant to be there. */
+static void check_hidden(struct doctor *d, const struct reply *services)
+{
+    for (size_t i = 0; i < services->n; i++) {
+        const char *name = reply_field_text(&services->items[i], "name", "");
+        if (reply_field(&services->items[i], "hidden") == NULL || !service_name_is_in_dns(name))
+            continue;
+        doctor_report(d, DOCTOR_WARNING,
+                      "the service %s is hidden by a static name; remove the A, AAAA, CNAME, NS or DNAME records of "
+                      "%s from the server's zone files and reload it, or rename the service",
+                      name, name);
+    }
+}
+
 /* Gives the spelling for URLs of the requested name or, without one, of the first service that needs it. */
 static void check_names(struct doctor *d, const struct reply *services, const char *requested)
 {
@@ -83,6 +97,7 @@ void doctor_services(struct doctor *d)
         cli_fetch_optional(d->cli, "LIST", NULL, &services);
     if (d->root[0] == '\0')
         check_agent(d);
+    check_hidden(d, &services);
     check_health(d, &services, requested);
     check_names(d, &services, requested);
     reply_fini(&services);
