@@ -12,7 +12,8 @@
  *     ID.NAME                      A, AAAA, SRV, TXT with the metadata (RFC 6763 section 6); also for a stated ID
  *
  * rollcalld treats '_' as '-' in these names, so the zone has both spellings. The precedence is all, peers, ID, tag.
- * Static records precede them all. A reverse zone has the PTR records of the instances instead.
+ * A static address, CNAME, NS or DNAME record hides them all, and any other replaces its own type. A reverse zone has
+ * the PTR records of the instances instead.
  *
  * Instances are grouped by tag or named port. The groups are formed by sorting, so the output does not depend on the
  * order in which the server lists them. */
@@ -140,7 +141,9 @@ static void write_all(struct format_run *f, const char *parent, struct zone_grou
     int len = snprintf(owner, sizeof(owner), LABEL_ALL ".%s", parent);
     if (g.n == 0 || !name_fits(f, (size_t)len))
         return;
-    if (!has_standby(g) && !static_records_hide(&f->statics, parent)) {
+    bool has_static = static_records_hide(&f->statics, parent) || static_records_have(&f->statics, parent, "") ||
+                      static_records_have(&f->statics, owner, "");
+    if (!has_standby(g) && !has_static) {
         buf_printf(f->out, "%s\tIN\tCNAME\t%s\n", owner, parent);
         return;
     }
@@ -386,16 +389,17 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
         write_txt(f, owner, i->spec);
 }
 
-/* Removes the lines from offset `start` on whose owners are hidden by static records. */
+/* Removes the lines from offset `start` on that static records hide or replace. */
 static void drop_hidden(struct format_run *f, size_t start)
 {
     const char *line = xbuf_cstr(f->out) + start;
     f->out->len = start;
     while (*line != '\0') {
-        char owner[OWNER_MAX];
+        char owner[OWNER_MAX], type[sizeof("CNAME")];
         size_t len = strcspn(line, "\n") + 1;
         CSTR_COPY_UNTIL(owner, line, "\t");
-        if (!static_records_hide(&f->statics, owner)) {
+        CSTR_COPY_UNTIL(type, strstr(line, "\tIN\t") + strlen("\tIN\t"), "\t");
+        if (!static_records_hide(&f->statics, owner) && !static_records_have(&f->statics, owner, type)) {
             memmove(f->out->data + f->out->len, line, len);
             f->out->len += len;
         }

@@ -9,6 +9,8 @@
 #include "base/xalloc.h"
 #include "dns/name.h"
 
+#define KEY_MAX (DNS_NAME_TEXT_MAX + 16)
+
 /* Formats a key of at most `len` characters after the prefix. Names that differ only in '_' and '-' have the same. */
 static char *key_of(const char *prefix, const char *name, size_t len, char out[DNS_NAME_TEXT_MAX])
 {
@@ -18,11 +20,22 @@ static char *key_of(const char *prefix, const char *name, size_t len, char out[D
     return out;
 }
 
-static void add_key(struct static_records *r, const char *prefix, const char *name, size_t len)
+/* Formats the key of a type at a name of `len` characters. It applies only to that spelling. */
+static char *type_key_of(const char *name, size_t len, const char *type, char out[KEY_MAX])
 {
-    char key[DNS_NAME_TEXT_MAX];
+    snprintf(out, KEY_MAX, "%.*s\t%s", (int)len, name, type);
+    return out;
+}
+
+static bool has_key(const struct static_records *r, const char *key)
+{
+    return r->n_keys > 0 && bsearch(&key, r->keys, r->n_keys, sizeof(*r->keys), cstr_compare_items) != NULL;
+}
+
+static void add_key(struct static_records *r, const char *key)
+{
     r->keys = xcheck(array_reserve(r->keys, sizeof(*r->keys), r->n_keys, &r->cap_keys, 64));
-    r->keys[r->n_keys++] = xstrdup(key_of(prefix, name, len, key));
+    r->keys[r->n_keys++] = xstrdup(key);
 }
 
 /* Adds a line "OWNER. TTL IN TYPE RDATA" of `len` characters. */
@@ -38,9 +51,15 @@ static void add_line(struct static_records *r, const char *domain, const char *l
     buf_printf(is_apex && is_ns ? &r->apex_ns : &r->text, "%.*s\n", (int)len, line);
     if (is_apex)
         return;
-    add_key(r, "", line, owner_len - suffix_len);
-    if (is_ns || strcmp(type, "DNAME") == 0)
-        add_key(r, ".", line, owner_len - suffix_len);
+    char key[KEY_MAX];
+    size_t name_len = owner_len - suffix_len;
+    add_key(r, type_key_of(line, name_len, type, key));
+    add_key(r, type_key_of(line, name_len, "", key));
+    bool is_cut = is_ns || strcmp(type, "DNAME") == 0;
+    if (is_cut || strcmp(type, "A") == 0 || strcmp(type, "AAAA") == 0 || strcmp(type, "CNAME") == 0)
+        add_key(r, key_of("", line, name_len, key));
+    if (is_cut)
+        add_key(r, key_of(".", line, name_len, key));
 }
 
 /* Reads one page, and replaces `*cursor` with that of the next, which is 0 after the last. */
@@ -93,13 +112,17 @@ void static_records_fini(struct static_records *r)
     buf_fini(&r->apex_ns);
 }
 
+bool static_records_have(const struct static_records *r, const char *name, const char *type)
+{
+    char key[KEY_MAX];
+    return has_key(r, type_key_of(name, strlen(name), type, key));
+}
+
 bool static_records_hide(const struct static_records *r, const char *name)
 {
     char key[DNS_NAME_TEXT_MAX];
-    if (r->n_keys == 0)
-        return false;
     for (const char *at = key_of("", name, strlen(name), key); at != NULL; at = strchr(at + 1, '.'))
-        if (bsearch(&at, r->keys, r->n_keys, sizeof(*r->keys), cstr_compare_items) != NULL)
+        if (has_key(r, at))
             return true;
     return false;
 }

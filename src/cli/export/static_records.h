@@ -9,7 +9,9 @@ struct static_records { /* initially zero */
     struct buf text;    /* lines of a zone file, without the NS records of the apex */
     struct buf apex_ns; /* those */
     char *ptr_domain;   /* in a reverse zone, the absolute domain that its PTR records point to; otherwise NULL */
-    char **keys;        /* sorted: each relative owner name, and ".NAME" for one that hides the names below it */
+    /* Sorted, with relative names: "NAME" for one that hides a registered name, ".NAME" if it also hides those below
+     * it, and "NAME\tTYPE" and "NAME\t" for each record. */
+    char **keys;
     size_t n_keys, cap_keys;
 };
 
@@ -17,7 +19,9 @@ struct static_records { /* initially zero */
  * reason if the server does not serve the domain or denies the token. Always call static_records_fini. */
 int static_records_read(struct client *c, const char *domain, struct static_records *out, struct err *e) MUST_CHECK;
 void static_records_fini(struct static_records *r);
-/* Returns true if a static name, a delegation or a DNAME hides a relative, lower-case registered name. */
+/* Returns true if a relative, lower-case name has a static record of the type, such as "SRV", or of any type for "". */
+bool static_records_have(const struct static_records *r, const char *name, const char *type);
+/* Returns true if a static address, a CNAME, a delegation or a DNAME hides a relative, lower-case registered name. */
 bool static_records_hide(const struct static_records *r, const char *name);
 
 #endif
