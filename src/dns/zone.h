@@ -2,6 +2,7 @@
 #ifndef DNS_ZONE_H
 #define DNS_ZONE_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -53,5 +54,8 @@ int zone_parse(const struct zone_source *source, const struct dns_name *apex, ui
 void zone_free(struct zone *z); /* Accepts NULL. */
 /* Returns the RRset with this lower-case owner and type, or NULL. The zone owns the result. */
 const struct zone_rrset *zone_find(const struct zone *z, const struct dns_name *owner_exact, uint16_t type);
+/* Returns true for the types that decide where a name leads: A, AAAA, CNAME, NS and DNAME. They hide a registered name
+ * altogether. Any other RRset replaces only its own type. */
+bool zone_rrset_hides_service(const struct zone_rrset *set);
 
 #endif

@@ -399,6 +399,8 @@ static void describe_match(struct explanation *x, const char *name)
                      with, label, x->n_served, x->has_last_resorts ? " as a last resort" : "");
     else if (x->service != NULL)
         describe_unknown_label(x);
+    else if (x->match.has_supplement)
+        add_sentence(x, "The name is defined by static zone data, which leaves its addresses to a service.");
     else if (!access_allows(x->context->client, RIGHT_READ, x->match.service_label))
         add_sentence(x,
                      "No static record has this name, but a wildcard, delegation or DNAME may cover it, or a service "
@@ -417,7 +419,7 @@ static void describe_name(struct explanation *x)
 {
     if (x->service == NULL) {
         describe_match(x, x->match.service_label);
-        if (x->match.is_static || x->n_expired > 0)
+        if (x->match.is_static || x->match.has_supplement || x->n_expired > 0)
             return;
         const char *similar = find_similar_service(x);
         if (similar != NULL)
@@ -425,6 +427,10 @@ static void describe_name(struct explanation *x)
         return;
     }
     describe_match(x, x->service->name);
+    if (x->match.has_static_srv)
+        add_sentence(x, "The zone file replaces the SRV records of this name; they do not depend on health.");
+    else if (x->match.has_supplement)
+        add_sentence(x, "The zone file also has records at this name, which replace only their own types.");
 }
 
 /* Adds sentences that say why responses omit addresses, and that all.NAME has them all. */
@@ -644,7 +650,7 @@ static bool may_explain(const struct explanation *x)
 {
     if (x->service != NULL || x->match.n_at_address > 0)
         return true;
-    if (x->match.is_static || x->match.is_service_static)
+    if (x->match.is_static || x->match.has_supplement || x->match.is_service_static)
         return true;
     bool has_label = x->match.service_label[0] != '\0';
     return access_allows(x->context->client, RIGHT_READ, has_label ? x->match.service_label : NULL);

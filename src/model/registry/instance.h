@@ -274,7 +274,7 @@ struct service {
     uint32_t n_displacing;     /* Doubtful ones with a lower priority value than that. */
     struct service_policy policy;
     bool is_configured;     /* Has a [service NAME] section, so it exists even without instances. */
-    bool is_hidden;         /* Not in DNS, because the name contains a dot or a zone file defines it. */
+    bool is_hidden;         /* Not in DNS, because the name contains a dot or a zone file hides it. */
     uint32_t check_changes; /* Increases when the status or output of a check changes, even without a revision. */
     uint64_t revision;      /* Revision of the latest change to any of its instances. */
     void *publish;          /* Private to the publisher. */

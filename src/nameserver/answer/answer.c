@@ -575,6 +575,24 @@ static void match_node(const struct answer_batch *b, struct pending *p)
         source_use_node(b->resp.reader, &p->sel, q->type);
 }
 
+/* Switches the queries that a supplement answers to its node. */
+__attribute__((noinline)) static void use_supplements(struct answer_batch *b)
+{
+    for (struct pending *p = b->pending; p < b->pending + b->n; p++) {
+        if (p->kind != PENDING_NAME || p->sel.node == NULL)
+            continue;
+        bool is_only_registered = atomic_load_explicit(&p->sel.node->may_deny, memory_order_relaxed);
+        if (is_only_registered)
+            continue;
+        b->resp.q = &p->q;
+        const struct answer_node *supplement = match_supplement(&b->resp, p->sel.node);
+        if (supplement != NULL) {
+            p->sel.node = supplement;
+            source_use_node(b->resp.reader, &p->sel, p->q.type);
+        }
+    }
+}
+
 /* Discards the nodes that a delegation or DNAME overrides, so that answer_missing handles their queries. */
 __attribute__((noinline)) static void drop_occluded(struct answer_batch *b)
 {
@@ -703,6 +721,8 @@ static inline void find_nodes(struct answer_batch *b, size_t n)
     for (size_t i = 0; i < n; i++)
         if (b->pending[i].kind == PENDING_NAME)
             match_node(b, &b->pending[i]);
+    if (snap->has_supplements)
+        use_supplements(b);
     if (snap->has_cuts)
         drop_occluded(b);
     if (snap->regions != NULL)

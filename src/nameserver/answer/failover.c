@@ -1,7 +1,8 @@
 /* Decides whether a query for a local name without served instances fails over to a remote cluster.
  *
  * An existing name has this information in its member list. A tag or named port that no local instance has does not
- * exist as a name, so its service decides. [dns] failover covers services that are unknown here.
+ * exist as a name, so its service decides. [dns] failover covers services that are unknown here. A static name without
+ * addresses, such as one with a TXT record or with names below it, changes nothing for A, AAAA and SRV queries.
  *
  * Peers names never fail over, because a member that finds no peers must not join the cluster of another site.
  *
@@ -12,14 +13,19 @@
 
 #define LABELS_MAX 8 /* Maximum number of labels before the service name, as in all.v1.2.3.web. */
 
+static const uint8_t ede_vacant[] = {0, DNS_OPTION_EDE, 0, 2, 0, EDE_OTHER};
+
+static bool asks_for_instances(const struct parsed_query *q)
+{
+    return q->type == DNS_A || q->type == DNS_AAAA || q->type == DNS_SRV;
+}
+
 /* A, AAAA and SRV queries with RD fail over. So does any type that would get NXDOMAIN, which denies all types. */
 static bool may_fail_over(const struct parsed_query *q, bool is_nxdomain)
 {
     if ((q->flags & DNS_RD) == 0)
         return false;
-    if (is_nxdomain)
-        return true;
-    return q->type == DNS_A || q->type == DNS_AAAA || q->type == DNS_SRV;
+    return is_nxdomain || asks_for_instances(q);
 }
 
 /* Marks the query for failover to `targets`. After a CNAME the original QNAME is sent, since similarly configured
@@ -120,4 +126,15 @@ bool response_try_failover_missing(struct response *resp, const struct snapshot_
     struct failover_list targets = d->failover;
     targets.may_be_foreign = n_labels == 2;
     return mark_failover(resp, &targets);
+}
+
+bool response_try_failover_vacant(struct response *resp, const struct snapshot_domain *d)
+{
+    if (!asks_for_instances(resp->q))
+        return false;
+    if ((resp->q->flags & DNS_RD) == 0) { /* Plain NODATA would mean that an instance lacks this type of record. */
+        resp->ede = ede_vacant;
+        resp->ede_len = sizeof(ede_vacant);
+    }
+    return resp->snapshot->has_failover && response_try_failover_missing(resp, d);
 }

@@ -211,6 +211,22 @@ struct name_match match_published(const struct answer_db *db, const struct snaps
     return match_name(&resp, d);
 }
 
+const struct answer_node *match_supplement(const struct response *resp, const struct answer_node *node)
+{
+    const struct parsed_query *q = resp->q;
+    const struct table *supplements = &resp->snapshot->supplements;
+    const struct answer_node *found;
+    if (node_is_static(node) && node != &pointer_node) { /* It may be a wildcard. */
+        found = table_find(supplements, node->hash, node->name, node->name, node->len);
+    } else {
+        uint64_t hash = hash_bytes(q->loose, q->name_len, resp->reader->db->key);
+        found = table_find(supplements, hash, q->loose, q->exact, q->name_len);
+    }
+    if (found == NULL || (q->type != DNS_ANY && !has_static_set(found, q->type)))
+        return NULL;
+    return found;
+}
+
 bool match_is_occluded(const struct response *resp)
 {
     const struct snapshot_domain *d = response_domain(resp);

@@ -33,6 +33,9 @@ const struct answer_node *match_suffix(const struct response *resp, size_t at);
  * it is out of zone. Sets `*member` for an instance name. */
 const struct answer_node *match_member(const struct response *resp, const struct snapshot_domain *d, size_t at,
                                        const struct member **member);
+/* Returns the supplement that answers the query in resp->q in place of `node`, which has matched its name. Returns NULL
+ * if the name has no supplement with the queried type. Needs only the `reader`, `snapshot` and `q` members. */
+const struct answer_node *match_supplement(const struct response *resp, const struct answer_node *node);
 /* Returns true if a delegation or DNAME takes precedence over the node of the name in resp->q. Needs only the `reader`,
  * `snapshot` and `q` members. */
 bool match_is_occluded(const struct response *resp);

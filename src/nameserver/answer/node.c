@@ -239,12 +239,20 @@ static void put_missing(struct response *resp, const struct snapshot_domain *d, 
     put_denial(resp, d, name_at);
 }
 
+/* Returns true for a static name or wildcard that has no records for the query, and hides no service. */
+static bool is_vacant(const struct name_match *m, const struct selection *sel)
+{
+    return m->kind == MATCH_NODE && sel->tmpl == NULL && node_is_static(m->node);
+}
+
 /* Marks the query for failover if saved data has no instance for the name, as current data would. */
 static void try_failover_while_loading(struct response *resp, const struct snapshot_domain *d,
                                        const struct name_match *m, const struct selection *sel)
 {
     if (m->kind == MATCH_MISSING && resp->snapshot->has_failover)
         resp->is_forwarded = response_try_failover_missing(resp, d);
+    else if (is_vacant(m, sel))
+        resp->is_forwarded = response_try_failover_vacant(resp, d);
     else if (sel->tmpl != NULL && sel->tmpl->is_failing_over)
         resp->is_forwarded = response_try_failover(resp, sel);
 }
@@ -253,6 +261,11 @@ static void try_failover_while_loading(struct response *resp, const struct snaps
 static struct name_match match_and_select(struct response *resp, const struct snapshot_domain *d, struct selection *sel)
 {
     struct name_match m = match_name(resp, d);
+    if (m.kind == MATCH_NODE && resp->snapshot->has_supplements) {
+        const struct answer_node *supplement = match_supplement(resp, m.node);
+        if (supplement != NULL)
+            m.node = supplement;
+    }
     *sel = (struct selection){.node = m.node, .member = m.member};
     if (m.kind == MATCH_NODE)
         source_select(resp, sel);
@@ -276,8 +289,8 @@ static const uint8_t *put_link(struct response *resp, const struct snapshot_doma
     }
     switch (m.kind) {
     case MATCH_NODE:
-        if (sel.tmpl == NULL && resp->snapshot->has_failover && node_has_role(m.node, NODE_VIRTUAL_PARENT)) {
-            resp->is_forwarded = response_try_failover_missing(resp, d);
+        if (is_vacant(&m, &sel)) {
+            resp->is_forwarded = response_try_failover_vacant(resp, d);
             if (resp->is_forwarded)
                 break;
         }

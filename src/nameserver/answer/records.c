@@ -169,7 +169,7 @@ static void add_ede(struct template_source *s, const struct member_list *list)
     s->ede_len = (uint8_t)(EDE_FIXED + len);
 }
 
-/* Returns true if on_empty asks for NXDOMAIN, and no static name below the node forbids it. */
+/* Returns true if on_empty asks for NXDOMAIN, and no static name at or below the node forbids it. */
 static bool is_denied(const struct member_list *list, const struct answer_node *node)
 {
     return list->is_nxdomain && atomic_load_explicit(&node->may_deny, memory_order_relaxed);

@@ -162,6 +162,9 @@ bool response_try_failover(struct response *resp, const struct selection *sel);
 /* Marks an eligible query for a name that does not exist in `d` for failover to remote clusters: those of the service
  * above the name, or the domain's for an unknown service. Returns true if it did. */
 bool response_try_failover_missing(struct response *resp, const struct snapshot_domain *d);
+/* Like response_try_failover_missing, for a static name without addresses, which leaves room for a service. Only A,
+ * AAAA and SRV queries fail over. If they lack RD, requests an EDE that sends the querying cluster to the next one. */
+bool response_try_failover_vacant(struct response *resp, const struct snapshot_domain *d);
 /* Writes the records for an existing name after response_select, following CNAMEs. The name may instead get a negative
  * response, or the query may be marked for the forwarder (resp->is_forwarded). */
 void answer_node(struct response *resp, const struct selection *sel);

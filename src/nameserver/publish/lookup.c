@@ -261,6 +261,9 @@ int publish_lookup(struct publisher *p, const struct dns_name *name, struct publ
 
     out->is_local = true;
     out->is_static = is_static;
+    const struct response_template *supplement = snapshot_get_supplement(p->db, snap, name);
+    out->has_supplement = supplement != NULL;
+    out->has_static_srv = supplement != NULL && template_find(supplement, DNS_SRV) != NULL;
     out->may_be_covered = d->has_wildcards || d->has_cuts;
     char text[DNS_NAME_MAX];
     if (d->is_reverse || !relative_text(text, name, d->apex.len))

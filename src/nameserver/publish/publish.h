@@ -146,7 +146,9 @@ struct publish_lookup {
     bool is_peers;                    /* The name returns all its instances, whatever their state. */
     bool is_all;                      /* The name starts with "all.", so it includes standby instances. */
     bool is_balanced;                 /* Load balancing may omit addresses from its responses, in some region. */
-    bool is_local, is_static;         /* The name is in a local domain; static zone data defines it. */
+    bool is_local, is_static;         /* The name is in a local domain; static zone data defines it alone. */
+    bool has_supplement;              /* The zone file has records at the name that replace only their own types. */
+    bool has_static_srv;              /* SRV is one of those types. */
     bool is_host;                     /* The name or reverse name of a host, which counts as static. */
     bool is_service_static;           /* Static zone data defines SERVICE.DOMAIN or *.SERVICE.DOMAIN. */
     bool may_be_covered;              /* Its domain has wildcards, delegations or DNAME records. */

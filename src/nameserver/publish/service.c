@@ -2,8 +2,9 @@
  * All of them lead to the name's member list. If memory runs out, some nodes are left as they were, and the caller
  * tries again.
  *
- * A static name takes precedence, node by node, so a name may be shadowed while its alias is published. A shadowed
- * service keeps its node as an empty non-terminal, because its instance names are below it. */
+ * A static name that is more than a supplement takes precedence, node by node, so a name may be shadowed while its
+ * alias is published. A shadowed service keeps its node as an empty non-terminal, because its instance names are
+ * below it. */
 #include "nameserver/publish/private.h"
 
 #include <stdio.h>
@@ -175,14 +176,14 @@ struct installation { /* One name in one domain. */
     const struct dns_name *apex;
     struct member_name *name;
     unsigned layout;
-    bool may_deny; /* See struct answer_node. */
 };
 
 /* Creates, updates or removes one node, as its plan, the layout and the static names require. */
 static int install_node(const struct installation *in, const struct node_plan *plan)
 {
     bool exists = (in->layout & LAYOUT_EXISTS) != 0;
-    bool is_shadowed = exists && snapshot_has_static(in->db, in->snap, &plan->name, false);
+    bool has_static = exists && snapshot_has_static(in->db, in->snap, &plan->name, true);
+    bool is_shadowed = has_static && snapshot_has_static(in->db, in->snap, &plan->name, false);
     bool has_records = exists && !is_shadowed && plan->is_needed;
     if (!has_records && (in->layout & LAYOUT_ADD_ONLY) != 0)
         return 0;
@@ -191,7 +192,7 @@ static int install_node(const struct installation *in, const struct node_plan *p
     uint8_t n_loose = (uint8_t)(plan->name.len - in->apex->len);
     struct answer_node *node;
     if (has_records || is_empty_non_terminal) {
-        struct node_state state = {.members = in->name, .role = plan->role, .may_deny = in->may_deny};
+        struct node_state state = {.members = in->name, .role = plan->role, .may_deny = !has_static};
         if (has_records)
             state.tmpl = &template_registered;
         return snapshot_publish(in->db, in->snap, in->apex, &plan->name, n_loose, &state, &node);
@@ -216,7 +217,6 @@ static int install_in_domain(struct publisher *p, struct snapshot *snap, const s
         .apex = &d->apex,
         .name = &n->shared,
         .layout = layout,
-        .may_deny = !exists || !snapshot_has_static(p->db, snap, &plans[PLAN_NAME].name, true),
     };
     for (unsigned i = 0; i < NODES_PER_NAME; i++) {
         const struct node_plan *plan = &plans[i];

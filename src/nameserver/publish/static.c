@@ -2,7 +2,9 @@
  * The snapshot is not visible to workers yet, so the first error simply aborts the build.
  *
  * A, AAAA and NS RRsets are rotated; other types keep the order of the file. Names below a delegation or DNAME are
- * published too, because they may be glue; nameserver/answer/match.c hides them from queries. */
+ * published too, because they may be glue; nameserver/answer/match.c hides them from queries.
+ *
+ * A name without an address, CNAME, NS or DNAME record is only a supplement (see struct snapshot). */
 #include "nameserver/publish/private.h"
 
 #include <stdlib.h>
@@ -95,6 +97,19 @@ static int publish_name(struct builder *b, const struct dns_name *name)
     rc = snapshot_publish(b->p->db, b->snap, &b->domain->apex, name, 0, &state, &node);
     if (rc != 0)
         template_free(state.tmpl);
+    return rc;
+}
+
+/* Like publish_name, for a name that leaves its other types to a service, a host or a name that the server adds. */
+static int publish_supplement(struct builder *b, const struct dns_name *name)
+{
+    struct response_template *tmpl;
+    int rc = template_new(&b->p->source, &tmpl);
+    if (rc != 0)
+        return rc;
+    rc = snapshot_add_supplement(b->p->db, b->snap, &b->domain->apex, name, tmpl);
+    if (rc != 0)
+        template_free(tmpl);
     return rc;
 }
 
@@ -217,17 +232,6 @@ static void add_virtual_set(struct builder *b, const struct config_service *s, c
     }
 }
 
-/* Keeps TAG.NAME failing over while no instance has the tag, although it now exists as the parent of a virtual name. */
-static void mark_parent(struct builder *b, const struct dns_name *name)
-{
-    size_t label_len = 1U + name->wire[0];
-    struct dns_name parent = {.len = (uint8_t)(name->len - label_len)};
-    memcpy(parent.wire, name->wire + label_len, parent.len);
-    struct answer_node *node = snapshot_get(b->p->db, b->snap, &parent, 0);
-    if (!node->is_published)
-        node->role = NODE_VIRTUAL_PARENT;
-}
-
 /* Publishes one spelling of a virtual name, unless the zone file or an earlier call has defined it, or it is too long
  * for the domain or belongs to a remote cluster. Returns 0 or ERR_NOMEM. */
 static int publish_virtual_name(struct builder *b, const struct config_service *s, const char *tag, const char *labels)
@@ -245,7 +249,6 @@ static int publish_virtual_name(struct builder *b, const struct config_service *
     if (rc != 0)
         return rc;
     snapshot_get(b->p->db, b->snap, &name, 0)->is_added = true;
-    mark_parent(b, &name);
     return 0;
 }
 
@@ -290,6 +293,12 @@ static int by_owner(const void *a, const void *b)
     return memcmp(x.wire, y.wire, x.len);
 }
 
+/* Returns true if the RRset makes its owner a name of the zone file alone. PTR is the address of a reverse name. */
+static bool takes_name(const struct builder *b, const struct zone_rrset *set)
+{
+    return zone_rrset_hides_service(set) || (b->domain->is_reverse && set->type == DNS_PTR);
+}
+
 /* Publishes every owner name except the apex, which publish_apex handles. `sets` must be sorted by owner. */
 static int publish_owners(struct builder *b, const struct zone_rrset *const *sets, size_t n)
 {
@@ -297,11 +306,14 @@ static int publish_owners(struct builder *b, const struct zone_rrset *const *set
     while (i < n) {
         struct dns_name owner = lower_case_owner(sets[i]);
         template_source_reset(&b->p->source);
-        for (; i < n && has_owner(sets[i], &owner); i++)
+        bool is_taken = false;
+        for (; i < n && has_owner(sets[i], &owner); i++) {
             add_set(b, sets[i]);
+            is_taken |= takes_name(b, sets[i]);
+        }
         if (dns_name_is_equal(&owner, &b->domain->apex))
             continue;
-        int rc = publish_name(b, &owner);
+        int rc = is_taken ? publish_name(b, &owner) : publish_supplement(b, &owner);
         if (rc != 0)
             return rc;
     }
@@ -335,22 +347,22 @@ static int publish_apex(struct builder *b)
     return publish_name(b, &b->domain->apex);
 }
 
-static bool zone_has_name(const struct zone *z, const struct dns_name *name)
+static bool zone_takes_name(const struct zone *z, const struct dns_name *name)
 {
     for (size_t i = 0; z != NULL && i < z->n; i++)
-        if (has_owner(&z->rrsets[i], name))
+        if (zone_rrset_hides_service(&z->rrsets[i]) && has_owner(&z->rrsets[i], name))
             return true;
     return false;
 }
 
-/* Publishes the static names of a domain, including ns.DOMAIN if the zone file has neither apex NS records nor that
- * name. Returns 0, ERR_NOMEM, or ERR_SPACE if ns.DOMAIN is too long. */
+/* Publishes the static names of a domain, including ns.DOMAIN if the zone file has neither apex NS records nor an
+ * address for it. Returns 0, ERR_NOMEM, or ERR_SPACE if ns.DOMAIN is too long. */
 static int publish_domain(struct builder *b)
 {
     b->ns = b->domain->apex;
     if (dns_name_prepend(&b->ns, "ns", 2) != 0)
         return ERR_SPACE;
-    bool needs_ns_name = find_at_apex(b, DNS_NS) == NULL && !zone_has_name(b->zone, &b->ns);
+    bool needs_ns_name = find_at_apex(b, DNS_NS) == NULL && !zone_takes_name(b->zone, &b->ns);
     if (needs_ns_name) {
         int rc = publish_ns_name(b);
         if (rc != 0)

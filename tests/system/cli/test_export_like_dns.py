@@ -138,7 +138,11 @@ six AAAA 2001:db8::6
 caa CAA 0 issue "ca.example"
 empty TYPE65280 \# 0
 blue.web CNAME six
-_web._udp TXT "taken"
+_web._udp TXT "beside"
+_web._tcp SRV 0 0 1 six
+web TXT "beside"
+a.web TXT "instead"
+all.gone.web TXT "no CNAME"
 lab NS ns.lab
 ns.lab A 192.0.2.53
 _gone DNAME example.org.
@@ -160,6 +164,9 @@ def test_static_records_are_exported_and_hide_registered_names(server):
             assert (exported, exported.ttl) == (rdataset, rdataset.ttl), name
     for name, kind in ("_web._udp", "SRV"), ("_web._blue", "SRV"), ("all.blue.web", "A"), ("ns", "A"):
         assert zone_records(zone, name, kind) == dns_records(s, name, kind), name
+    for name in "web", "all.web", "a.web", "all.gone.web", "_web._tcp":
+        for kind in "A", "SRV", "TXT":
+            assert zone_records(zone, name, kind) == dns_records(s, name, kind), (name, kind)
     assert "_web._gone" not in text and "host0" not in export(s, "zone", "web")
 
 

@@ -132,6 +132,8 @@ static bool may_read_word(struct http_call *call, const char *word, size_t len)
         return true;
     if (match.is_service_static && match.service == NULL) /* A wildcard or DNAME may cover the name. */
         return true;
+    if (match.has_supplement && match.service == NULL)
+        return true;
     return http_is_allowed(call, RIGHT_READ, match.service_label);
 }
 

@@ -18,6 +18,7 @@ int snapshot_new(size_t n_domains, size_t n_clusters, struct snapshot **out)
     if (snap == NULL)
         return ERR_NOMEM;
     table_init(&snap->table);
+    table_init(&snap->supplements);
     snap->ttl_floor_s = 1;
     snap->n_domains = n_domains;
     snap->n_clusters = n_clusters;
@@ -85,7 +86,7 @@ static void node_set(struct answer_node *n, const struct node_state *state)
 }
 
 /* Creates a node and inserts it into the table. Returns NULL if out of memory. */
-static struct answer_node *node_add(struct answer_db *db, struct snapshot *snap, uint64_t hash,
+static struct answer_node *node_add(struct answer_db *db, struct table *table, uint64_t hash,
                                     const struct dns_name *name, uint8_t n_loose, const struct node_state *state)
 {
     struct answer_node *n = malloc(sizeof(*n) + name->len);
@@ -97,7 +98,7 @@ static struct answer_node *node_add(struct answer_db *db, struct snapshot *snap,
     n->n_loose = n_loose;
     n->len = name->len;
     memcpy(n->name, name->wire, name->len);
-    if (table_insert(&snap->table, n, &db->batch) != 0) {
+    if (table_insert(table, n, &db->batch) != 0) {
         free(n);
         return NULL;
     }
@@ -121,7 +122,7 @@ static int node_ensure(struct answer_db *db, struct snapshot *snap, const struct
         if (rc != 0)
             return rc;
     }
-    struct answer_node *n = node_add(db, snap, hash, name, n_loose, state);
+    struct answer_node *n = node_add(db, &snap->table, hash, name, n_loose, state);
     if (n == NULL) {
         node_drop(db, snap, apex, parent);
         return ERR_NOMEM;
@@ -155,6 +156,27 @@ void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, const struc
 }
 
 /* ── static names ── */
+
+int snapshot_add_supplement(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+                            const struct dns_name *name, struct response_template *tmpl)
+{
+    struct answer_node *owner;
+    int rc = node_ensure(db, snap, apex, name, 0, &(struct node_state){.tmpl = NULL}, &owner);
+    if (rc != 0)
+        return rc;
+    if (node_add(db, &snap->supplements, owner->hash, name, 0, &(struct node_state){.tmpl = tmpl}) == NULL)
+        return ERR_NOMEM;
+    owner->n_children++; /* Keeps the name when a host gives it up. */
+    snap->has_supplements = true;
+    return 0;
+}
+
+const struct response_template *snapshot_get_supplement(const struct answer_db *db, const struct snapshot *snap,
+                                                        const struct dns_name *name)
+{
+    const struct answer_node *n = table_get(&snap->supplements, name_hash(db, name), name, 0);
+    return n != NULL ? node_template(n) : NULL;
+}
 
 struct static_search {
     const struct dns_name *loose;
@@ -215,6 +237,8 @@ void snapshot_retire(struct answer_db *db, struct snapshot *snap, bool is_shared
     else
         table_each(&snap->table, retire_any, &db->batch);
     table_retire(&snap->table, &db->batch);
+    table_each(&snap->supplements, retire_static, &db->batch);
+    table_retire(&snap->supplements, &db->batch);
     regions_unref(snap->regions, &db->batch);
     retire(&db->batch, &snap->retired);
 }

@@ -41,6 +41,9 @@ struct snapshot_domain {
 struct snapshot {
     struct retired retired;
     struct table table;
+    /* The records of static names that hide no registered name, such as TXT and MX. Each RRset replaces only that of
+     * its own type. In `table`, such a name is an empty non-terminal, unless a host or the server adds an address. */
+    struct table supplements;
     uint64_t stamp;                       /* A random number, which invalidates the workers' cached templates. */
     uint32_t ttl_floor_s;                 /* Minimum TTL of service records; at least 1. */
     _Atomic bool is_ra_always, has_chaos; /* From answer_options; a reload may update them in place. */
@@ -50,7 +53,8 @@ struct snapshot {
      * the queried name takes the place of the apex. */
     struct snapshot_domain reverse;
     bool has_cuts, has_wildcards; /* Set if any domain has them. */
-    bool has_failover;            /* At least one service has cross-cluster failover configured. */
+    bool has_supplements;
+    bool has_failover; /* At least one service has cross-cluster failover configured. */
     size_t n_domains, n_clusters;
     /* n_domains local domains, followed by n_clusters remote cluster subdomains, of which only the apex is set. */
     struct snapshot_domain domains[];
@@ -134,6 +138,13 @@ int snapshot_new(size_t n_domains, size_t n_clusters, struct snapshot **out) MUS
 int snapshot_publish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
                      const struct dns_name *name, uint8_t n_loose, const struct node_state *state,
                      struct answer_node **node) MUST_CHECK;
+/* Adds the supplement of a static name to a snapshot that workers cannot see yet. After ERR_NOMEM, the caller still
+ * owns the template, and must discard the snapshot. */
+int snapshot_add_supplement(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
+                            const struct dns_name *name, struct response_template *tmpl) MUST_CHECK;
+/* Returns the records that supplement exactly this lower-case name, or NULL. */
+const struct response_template *snapshot_get_supplement(const struct answer_db *db, const struct snapshot *snap,
+                                                        const struct dns_name *name);
 /* Withdraws a published node. It remains as an empty non-terminal while it has children. Otherwise it is removed and
  * retired, together with the ancestors that existed only for it. The caller retires its template. */
 void snapshot_unpublish(struct answer_db *db, struct snapshot *snap, const struct dns_name *apex,
@@ -151,7 +162,8 @@ void snapshot_soa_set(struct snapshot_domain *d, const uint8_t *rdata, size_t le
 
 /* ── lookups (safe for workers) ── */
 
-/* Returns true if a static name matches, ignoring case and '_' versus '-'. `or_empty` includes empty non-terminals. */
+/* Returns true if a static name matches, ignoring case and '_' versus '-'. `or_empty` includes empty non-terminals,
+ * and thus the names that have only a supplement. */
 bool snapshot_has_static(const struct answer_db *db, const struct snapshot *snap, const struct dns_name *loose,
                          bool or_empty);
 /* Returns the local domain of a lower-case name, or NULL if the name is out of zone or in a remote cluster. */

@@ -128,7 +128,8 @@ const struct answer_node *table_find(const struct table *t, uint64_t hash, const
             continue;
         if (node_template(n) != NULL)
             return n;
-        empty = n;
+        if (empty == NULL || node_is_static(n))
+            empty = n;
     }
     return empty;
 }

@@ -29,7 +29,6 @@ enum node_role {
     NODE_SRV_ONLY = 1, /* An alias such as _NAME._tcp, which has only the SRV records. */
     NODE_COMPLETE = 2, /* all.NAME and peers.NAME, whose responses have every address. */
     NODE_PEERS = 4,    /* peers.NAME, which has every member whatever its health and region, and never fails over. */
-    NODE_VIRTUAL_PARENT = 8, /* The empty non-terminal above a virtual name, which fails over like a missing name. */
 };
 
 struct answer_node {
@@ -41,7 +40,7 @@ struct answer_node {
     bool is_published : 1;    /* False for a node that exists only as an ancestor of other names. */
     bool is_host : 1;         /* The name or reverse name of a cluster node or another host. */
     bool is_added : 1;        /* ns.DOMAIN or a virtual name, which the server has added. */
-    _Atomic bool may_deny;    /* No static name lies below the name, so on_empty may cause NXDOMAIN. */
+    _Atomic bool may_deny;    /* No static name lies at or below the name, so on_empty may cause NXDOMAIN. */
     _Atomic uint8_t role;     /* Flags of enum node_role. */
     uint8_t n_loose, len;
     uint8_t name[];
@@ -99,7 +98,7 @@ const struct answer_node *table_guess(const struct table *t, uint64_t hash);
 bool table_guess_matches(const struct answer_node *n, const uint8_t *loose, const uint8_t *exact, size_t len);
 
 /* Returns the node of a name, or NULL. If both a static empty non-terminal and a service name match, the node with a
- * template is preferred. Workers may call this. */
+ * template is preferred, or else the static one. Workers may call this. */
 const struct answer_node *table_find(const struct table *t, uint64_t hash, const uint8_t *loose, const uint8_t *exact,
                                      size_t len);
 

@@ -39,13 +39,13 @@ static void relative_text(const struct dns_name *owner, const struct dns_name *a
     dns_name_text_undotted(wire, out);
 }
 
-/* Adds each owner name of the zone, except the apex, to the names that services cannot have. Returns 0 or ERR_NOMEM. */
+/* Adds the names that the zone hides to those that services cannot have. Returns 0 or ERR_NOMEM. */
 static int reserve_zone(struct zones *n, const struct zone *z)
 {
     char text[DNS_NAME_TEXT_MAX];
     for (size_t i = 0; i < z->n; i++) {
         relative_text(&z->rrsets[i].owner, &z->apex, text);
-        if (text[0] == '\0')
+        if (text[0] == '\0' || !zone_rrset_hides_service(&z->rrsets[i]))
             continue;
         if (reserve(n, text) != 0)
             return ERR_NOMEM;

@@ -172,6 +172,24 @@ def test_a_tag_with_a_virtual_address_still_fails_over(clusters):
     assert dc1.query_records("virtual.primary.db.service.local") == ["198.18.0.20"]
 
 
+def test_a_service_with_a_static_txt_record_still_fails_over(server):
+    """The record makes the name exist in dc2, which has no instance either. That must not end the search."""
+    def make(options, **kw):
+        return server(files={"zone": "db TXT replicaSet=rs0\n"},
+                      options={**options, "dns.zone_file": "{directory}/zone"}, **kw)
+
+    dc1, _, dc3 = Clusters(make).servers
+    dc3.call("REGISTER", "db", "10.3.0.1", 27017, "ID", "c")
+    assert dc1.query_records("db.service.local") == ["10.3.0.1"]
+    dc1.call("REGISTER", "db", "10.1.0.1", 27017, "ID", "a")
+    assert dc1.query_records("db.service.local") == ["10.1.0.1"]
+    dc1.call("DRAIN", "db", "a")
+    assert dc1.query_records("db.service.local", "SRV") == ["0 1 27017 c.db.dc3.service.local."]
+    n_sent = queries_sent([dc1])
+    assert dc1.query_records("db.service.local", "TXT") == ['"replicaSet=rs0"']
+    assert queries_sent([dc1]) == n_sent
+
+
 def test_one_unreachable_cluster_prevents_a_denial(clusters):
     dc1, _, dc3 = clusters.servers
     dc3.stop()

@@ -321,7 +321,7 @@ struct ref_query {
     char name[NAME_CAP];
     size_t name_len, end;
     uint16_t type, size;
-    bool has_opt, is_do, has_keepalive;
+    bool has_rd, has_opt, is_do, has_keepalive;
 };
 
 static void read_query(const uint8_t *query, size_t len, struct ref_query *q)
@@ -329,6 +329,7 @@ static void read_query(const uint8_t *query, size_t len, struct ref_query *q)
     memset(q, 0, sizeof(*q));
     q->name_len = ref_get_name(query + 12, q->name);
     q->type = ref_get16(query + 12 + q->name_len);
+    q->has_rd = (query[2] & 1) != 0;
     q->end = 12 + q->name_len + 4;
     q->has_opt = len > q->end;
     q->size = 512;
@@ -436,6 +437,11 @@ static const char *verify_name(struct verifier *j, struct ref_set *set)
             ref_find(j->w, domain, name, j->q->type, set);
         if (links == LINKS_MAX && set->has_cname)
             return NULL;
+        bool is_for_instances = j->q->type == T_A || j->q->type == T_AAAA || j->q->type == T_SRV;
+        if (set->is_vacant && is_for_instances && !j->q->has_rd) {
+            set->ede = 0;
+            set->ede_text[0] = '\0';
+        }
         j->ede = set->ede;
         strcpy(j->subset_text, set->subset_text);
         snprintf(j->ede_text, sizeof(j->ede_text), "%s", set->ede_text);

@@ -129,13 +129,35 @@ static bool instance_name(const struct ref_instance *i, enum form form, int k, c
     return fold_below(text, domain, out);
 }
 
-static bool has_static(const struct ref_model *w, const char *name, bool loose)
+/* Returns true if the name has a static record that hides a registered name. */
+static bool is_taken(const struct ref_model *w, const char *name, bool loose)
 {
     char a[NAME_CAP], b[NAME_CAP];
     ref_fold(name, loose, a);
     for (size_t i = 0; i < w->n_statics; i++) {
         ref_fold(w->statics[i].owner, loose, b);
-        if (strcmp(a, b) == 0)
+        uint16_t type = w->statics[i].type;
+        if (strcmp(a, b) == 0 && (type == T_A || type == T_AAAA || type == T_CNAME || type == T_NS))
+            return true;
+    }
+    return false;
+}
+
+static bool has_static_type(const struct ref_model *w, const char *exact, uint16_t type)
+{
+    for (size_t i = 0; i < w->n_statics; i++)
+        if (strcmp(w->statics[i].owner, exact) == 0 && (type == T_ANY || w->statics[i].type == type))
+            return true;
+    return false;
+}
+
+static bool has_static_at_or_below(const struct ref_model *w, const char *name, bool loose)
+{
+    char a[NAME_CAP], b[NAME_CAP];
+    ref_fold(name, loose, a);
+    for (size_t i = 0; i < w->n_statics; i++) {
+        ref_fold(w->statics[i].owner, loose, b);
+        if (ref_ends_with(b, a))
             return true;
     }
     return false;
@@ -164,7 +186,7 @@ static bool has_records_below(const struct ref_model *w, const char *domain, con
     for (size_t i = 0; i < w->n_instances; i++) {
         for (int form = F_SERVICE; form < F_END; form++) {
             for (int k = 0; instance_name(&w->instances[i], form, k, domain, name); k++) {
-                if (!ref_ends_with(name, loose) || (!or_equal && strcmp(name, loose) == 0) || has_static(w, name, true))
+                if (!ref_ends_with(name, loose) || (!or_equal && strcmp(name, loose) == 0) || is_taken(w, name, true))
                     continue;
                 bool vanishes = !ignores_health(form) && w->policy.on_empty == REF_NXDOMAIN &&
                                 !form_is_served(w, form, domain, name);
@@ -385,11 +407,11 @@ void ref_find(const struct ref_model *w, const char *domain, const char *name, u
     size_t labels = strlen(exact) - strlen(domain);
     ref_fold(name, true, loose);
     memcpy(loose + labels, domain, strlen(domain)); /* In the domain suffix, '_' and '-' are not equivalent. */
-    if (has_static(w, exact, false)) {
+    if (is_taken(w, exact, false) || has_static_type(w, exact, type)) {
         find_static(w, exact, type, set);
         return;
     }
-    if (!has_static(w, loose, true)) {
+    if (!is_taken(w, loose, true)) {
         if (find_form(w, F_ID, domain, loose, type, set))
             return;
         for (int form = F_SERVICE; form < F_END; form++) {
@@ -397,14 +419,18 @@ void ref_find(const struct ref_model *w, const char *domain, const char *name, u
                 continue;
             bool is_empty_nxdomain = set->ede >= 0 && w->policy.on_empty == REF_NXDOMAIN;
             bool is_plain = form == F_SERVICE || form == F_TAG;
-            if (is_empty_nxdomain && !has_records_below(w, domain, loose, exact, false))
+            bool has_static = has_static_at_or_below(w, exact, is_plain);
+            if (is_empty_nxdomain && !has_static && !has_records_below(w, domain, loose, exact, false))
                 set->name_exists = false;
-            if (is_empty_nxdomain && !is_plain)
+            if (is_empty_nxdomain && !is_plain) {
                 set->ede = -1;
+                set->is_vacant = has_static;
+            }
             return;
         }
     }
     set->name_exists = has_records_below(w, domain, loose, exact, true);
+    set->is_vacant = has_static_at_or_below(w, exact, false);
 }
 
 /* ── Reverse lookups ── */

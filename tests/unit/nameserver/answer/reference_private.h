@@ -52,6 +52,7 @@ struct ref_set {
     char subset_text[2 * NAME_CAP]; /* Text of the EDE that names the complete set, or empty. */
     int ede;                        /* Extended DNS Error code, or -1 for none. */
     bool has_records;
+    bool is_vacant; /* Only the zone file makes the name exist, and a service could have its addresses. */
 };
 
 /* Lowercases a name. If `loose` is set, also maps '_' to '-' except at the start of a label. `in` may equal `out`. */

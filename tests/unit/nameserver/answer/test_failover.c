@@ -254,6 +254,32 @@ static void tag_of_a_virtual_name_fails_over_while_no_instance_has_it(void **sta
     assert_int_equal(route_of("blue.web.service.local", DNS_A, false), 0);
 }
 
+static void static_name_without_addresses_fails_over_only_for_instances(void **state)
+{
+    static const char zone[] = "web TXT x\nv1.web MX 1 web\ndb TXT x\n_acme-challenge.mq TXT x\n*.cache TXT x\n"
+                               "ldap SRV 0 0 389 web\nhost TXT x\nhost A 192.0.2.1\nwww CNAME db\n";
+    static const struct {
+        const char *name;
+        uint16_t type;
+        uint64_t route;
+    } cases[] = {
+        {"web", DNS_A, DC2},   {"web", DNS_SRV, DC2},     {"web", DNS_TXT, 0},      {"web", DNS_MX, 0},
+        {"web", DNS_ANY, 0},   {"v1.web", DNS_AAAA, DC2}, {"v2.web", DNS_A, DC2},   {"db", DNS_A, DC3},
+        {"db", DNS_TXT, 0},    {"db", DNS_MX, 0},         {"v1.db", DNS_A, DC3},    {"www", DNS_A, DC3},
+        {"mq", DNS_A, DC3},    {"v1.cache", DNS_A, DC3},  {"ldap", DNS_A, DC3},     {"ldap", DNS_SRV, 0},
+        {"host", DNS_AAAA, 0}, {"host", DNS_SRV, 0},      {"v1.cache", DNS_TXT, 0},
+    };
+    setup_with(&(struct dns_fixture_options){.failover = DC3, .zones = {zone}}, ON_EMPTY_NXDOMAIN);
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        char name[128];
+        snprintf(name, sizeof(name), "%s.service.local", cases[i].name);
+        if (route_of(name, cases[i].type, false) != cases[i].route)
+            fail_msg("%s, type %u, does not go to %u", name, cases[i].type, (unsigned)cases[i].route);
+        if (cases[i].route == 0)
+            assert_int_equal(test_header_parse(s.packet).flags & DNS_RCODE_MASK, DNS_NOERROR);
+    }
+}
+
 #define TEST(name) cmocka_unit_test_teardown(name, teardown)
 
 int main(void)
@@ -269,6 +295,7 @@ int main(void)
         TEST(cname_fails_over_only_from_a_domain_of_equal_length),
         TEST(local_regions_precede_failover),
         TEST(remote_cluster_subdomain_is_forwarded),
+        TEST(static_name_without_addresses_fails_over_only_for_instances),
         TEST(tag_of_a_virtual_name_fails_over_while_no_instance_has_it),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

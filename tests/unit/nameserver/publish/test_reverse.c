@@ -212,7 +212,7 @@ static void test_ttl_follows_lease(void **state)
     dns_fixture_fini(&f);
 }
 
-/* In a configured reverse zone, static records take precedence. Other addresses resolve to their instances. */
+/* In a configured reverse zone, static PTR records take precedence. Other addresses resolve to their instances. */
 static void test_static_name_takes_precedence(void **state)
 {
     static const struct dns_fixture_options o = {
@@ -228,7 +228,7 @@ static void test_static_name_takes_precedence(void **state)
     dns_fixture_flush(&f);
     for (int i = 0; i < 2; i++) {
         assert_string_equal(query_ptr(NAME), "NOERROR printer.example./300");
-        assert_string_equal(query_ptr("7.0.0.10.in-addr.arpa"), "NOERROR");
+        assert_string_equal(query_ptr("7.0.0.10.in-addr.arpa"), "NOERROR n7.web.service.local./5");
         assert_string_equal(query_ptr("8.0.0.10.in-addr.arpa"), "NOERROR n8.web.service.local./5");
         assert_string_equal(query_ptr("9.0.0.10.in-addr.arpa"), "NOERROR n9.web.service.local./5");
         assert_string_equal(query_ptr("10.0.0.10.in-addr.arpa"), "NXDOMAIN");
