@@ -157,7 +157,7 @@ static size_t json_plain_len(const uint8_t *p, size_t len)
     return n;
 }
 
-void buf_json_string(struct buf *b, const char *s, size_t len)
+static void put_json_string(struct buf *b, const char *s, size_t len, bool keeps_bytes)
 {
     const uint8_t *p = (const uint8_t *)s;
     char hex[8];
@@ -170,7 +170,10 @@ void buf_json_string(struct buf *b, const char *s, size_t len)
         }
         n = utf8_char_len(p + i, len - i);
         if (n == 0) {
-            buf_puts(b, "\xef\xbf\xbd"); /* U+FFFD */
+            if (keeps_bytes)
+                buf_printf(b, "\\uef%02x", p[i]);
+            else
+                buf_puts(b, UTF8_REPLACEMENT);
             n = 1;
             continue;
         }
@@ -181,4 +184,14 @@ void buf_json_string(struct buf *b, const char *s, size_t len)
             buf_append(b, p + i, n);
     }
     buf_putc(b, '"');
+}
+
+void buf_json_string(struct buf *b, const char *s, size_t len)
+{
+    put_json_string(b, s, len, false);
+}
+
+void buf_json_bytes(struct buf *b, const char *s)
+{
+    put_json_string(b, s, strlen(s), true);
 }

@@ -40,5 +40,8 @@ uint8_t *buf_reserve(struct buf *b, size_t n);
 const char *buf_cstr(struct buf *b);
 /* Appends `s` as a quoted JSON string. Invalid UTF-8 is replaced by U+FFFD. */
 void buf_json_string(struct buf *b, const char *s, size_t len);
+/* Like buf_json_string, but writes each byte 0xNN that is not UTF-8 as the escape \uefNN. The private-use characters
+ * with those code points are never escaped, so a reader of the JSON text can recover `s`. */
+void buf_json_bytes(struct buf *b, const char *s);
 
 #endif

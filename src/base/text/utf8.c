@@ -2,6 +2,8 @@
  * encodings (lead bytes E0 and F0), surrogates (ED) and values above U+10FFFF (F4). */
 #include "base/text/utf8.h"
 
+#include <string.h>
+
 #include "base/array.h"
 
 static const struct utf8_row {
@@ -53,4 +55,19 @@ bool utf8_is_control(const uint8_t *s, size_t len)
         if (point <= ranges[i].last)
             return true;
     return false;
+}
+
+bool utf8_shorten_replacements(char *text)
+{
+    char *out = text;
+    while (*text != '\0') {
+        if (strncmp(text, UTF8_REPLACEMENT, strlen(UTF8_REPLACEMENT)) == 0) {
+            *out++ = '?';
+            text += strlen(UTF8_REPLACEMENT);
+        } else {
+            *out++ = *text++;
+        }
+    }
+    *out = '\0';
+    return out != text;
 }

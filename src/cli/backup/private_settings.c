@@ -4,6 +4,7 @@
 
 #include <string.h>
 
+#include "base/text/utf8.h"
 #include "cli/json.h"
 
 /* Sends a request whose reply is a list or a map. On success, the caller frees `out`. */
@@ -75,8 +76,7 @@ int private_settings_save(struct client *c, struct buf *out, struct err *e)
     const char *text = reply_field_text(&reply, "text", "");
     if (text[0] != '\0') {
         buf_puts(out, ",\n \"settings\": ");
-        struct json j = json_begin(out, false);
-        json_text(&j, NULL, text);
+        buf_json_bytes(out, text);
     }
     reply_fini(&reply);
     return 0;
@@ -232,6 +232,10 @@ static int restore_settings(struct private_restore *r, const char *present)
         return CLI_OK;
     }
     int status = send_settings(r);
+    if (status == CLI_REFUSED && utf8_shorten_replacements(r->file->settings)) { /* See backup_shorten_text. */
+        cli_fail(CLI_OK, "trying the shared settings again, with \"?\" for the bytes that the backup has lost");
+        status = send_settings(r);
+    }
     if (status == CLI_OK)
         report(r, NULL, OUTCOME_RESTORED);
     return status == CLI_REFUSED ? CLI_OK : status;

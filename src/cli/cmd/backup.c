@@ -18,33 +18,48 @@
 #include "cli/signals.h"
 #include "control/servicefile/file.h"
 
-/* Replaces each byte that is not valid UTF-8 with '?', in place. JSON would replace it with three bytes, and `restore`
- * would then find the reason of a host drain too long. */
-static void replace_invalid_utf8(char *text)
+/* Replaces each byte that is not valid UTF-8 with '?', in place, if the reason would otherwise be too long for
+ * `restore` of 2.0. That takes such a byte for a character of three bytes, and would reject the whole file. */
+static void fit_reason(char *reason)
 {
-    for (size_t left = strlen(text); left > 0;) {
-        size_t len = utf8_char_len((const uint8_t *)text, left);
-        if (len == 0) {
-            *text = '?';
-            len = 1;
+    char replaced[OVERRIDE_REASON_MAX + 1];
+    size_t len = strlen(strcpy(replaced, reason));
+    size_t n_invalid = 0;
+    for (size_t at = 0, n; at < len; at += n) {
+        n = utf8_char_len((const uint8_t *)reason + at, len - at);
+        if (n == 0) {
+            replaced[at] = '?';
+            n_invalid++;
+            n = 1;
         }
-        text += len;
-        left -= len;
     }
+    if (len + 2 * n_invalid > OVERRIDE_REASON_MAX)
+        strcpy(reason, replaced);
 }
 
-/* Appends the member "overrides", with one override per line. Replaces invalid UTF-8 in their reasons in place. */
-static void write_overrides(struct override_list *overrides, struct buf *out)
+static void write_override(struct override o, struct buf *out)
+{
+    struct json j = json_begin(out, false);
+    struct writer w = writer_json(&j);
+    bool has_reason = o.has_reason;
+    o.has_reason = false; /* The writer would not preserve its bytes. */
+    writer_open_map(&w, NULL);
+    override_write_fields(&w, &o);
+    if (has_reason) {
+        fit_reason(o.reason);
+        buf_puts(out, ",\"reason\":");
+        buf_json_bytes(out, o.reason);
+    }
+    writer_close_map(&w);
+}
+
+/* Appends the member "overrides", with one override per line. */
+static void write_overrides(const struct override_list *overrides, struct buf *out)
 {
     buf_puts(out, ",\n \"overrides\": [");
     for (size_t i = 0; i < overrides->n; i++) {
-        replace_invalid_utf8(overrides->items[i].reason);
         buf_puts(out, i > 0 ? ",\n  " : "\n  ");
-        struct json j = json_begin(out, false);
-        struct writer w = writer_json(&j);
-        writer_open_map(&w, NULL);
-        override_write_fields(&w, &overrides->items[i]);
-        writer_close_map(&w);
+        write_override(overrides->items[i], out);
     }
     buf_puts(out, "\n ]");
 }

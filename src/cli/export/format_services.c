@@ -6,10 +6,14 @@
 #include "base/duration.h"
 #include "cli/export/format.h"
 
-/* Writes a JSON string, with a warning if the value is not valid UTF-8 and therefore cannot be preserved. */
+/* Writes a JSON string, with a warning if the value is not valid UTF-8, which only a backup preserves. */
 static void write_text(struct format_run *f, const struct catalog_service *s, const struct instance_spec *spec,
                        const char *field_name, const char *text)
 {
+    if (f->options->backup != NULL) {
+        buf_json_bytes(f->out, text);
+        return;
+    }
     if (!format_is_utf8(text))
         format_warn(f, "%s %s: the %s is not valid UTF-8; invalid bytes are exported as U+FFFD", s->name, spec->id,
                     field_name);

@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/utf8.h"
 #include "model/access/access.h"
 
 /* Nodes that write at the same time can take a cluster somewhat above its limits. */
@@ -22,7 +23,8 @@
 int backup_check_version(struct decoder *d, const struct field_value *v, void *target)
 {
     const json_t *version = json_object_get(v->pos.value, "version");
-    if (json_integer_value(version) == BACKUP_VERSION)
+    d->is_backup = json_integer_value(version) == BACKUP_VERSION;
+    if (d->is_backup)
         return 0;
     if (!json_is_integer(version))
         return decoder_error(d, &v->pos, "expected an object with \"version\": %d; use the rollcall that wrote it",
@@ -30,6 +32,19 @@ int backup_check_version(struct decoder *d, const struct field_value *v, void *t
     return decoder_error(d, &v->pos,
                          "unknown version %lld: this rollcall reads only version %d; use the one that wrote it",
                          (long long)json_integer_value(version), BACKUP_VERSION);
+}
+
+int backup_shorten_text(struct decoder *d, const struct json_pos *p, const char **text)
+{
+    if (strstr(*text, UTF8_REPLACEMENT) == NULL)
+        return 0;
+    char *copy = arena_copy(&d->arena, *text, strlen(*text));
+    if (copy == NULL)
+        return decoder_nomem(d);
+    utf8_shorten_replacements(copy);
+    *text = copy;
+    json_pos_warn(&d->text, p, "the backup has lost bytes that were not UTF-8; each becomes \"?\"");
+    return 0;
 }
 
 struct override_fields {
@@ -56,6 +71,10 @@ static int read_override(struct decoder *d, const struct json_pos *p, struct ove
     bool is_for_service = f.host.text == NULL && f.service.text != NULL;
     if (!is_for_host && !is_for_service)
         return decoder_error(d, p, "expected either \"service\", with or without \"id\", or \"host\"");
+    if (f.reason.text != NULL && strlen(f.reason.text) > OVERRIDE_REASON_MAX)
+        rc = backup_shorten_text(d, &f.reason.pos, &f.reason.text);
+    if (rc != 0)
+        return rc;
     const struct override_request q = {
         .weight = f.weight.text, .priority = f.priority.text, .answer = f.answer.text, .reason = f.reason.text};
     struct err cause;

@@ -33,6 +33,13 @@ static int parse_string(struct decoder *d, struct field_value *v)
     v->text = json_string_value(v->pos.value);
     if (v->text == NULL)
         return decoder_error(d, &v->pos, "expected a string");
+    if (!d->is_backup || v->pos.at == NULL)
+        return 0;
+    char *bytes = arena_alloc(&d->arena, json_string_length(v->pos.value) + 1);
+    if (bytes == NULL)
+        return decoder_nomem(d);
+    json_pos_bytes(&v->pos, bytes);
+    v->text = bytes;
     return 0;
 }
 

@@ -119,6 +119,30 @@ static const char *id_on_host(const char *host_name, const char *port, char out[
     return strcpy(out, text);
 }
 
+/* Applies backup_shorten_text to all attributes, unless the server would accept them as they are. */
+static int fit_backup_text(struct decoder *d, struct definition *def)
+{
+    struct spec_input in;
+    struct instance_spec *spec = NULL;
+    int rc = definition_input(d, def, &in);
+    if (rc != 0)
+        return rc;
+    rc = spec_new(&in, &spec_default_limits, &spec, NULL);
+    spec_unref(spec);
+    if (rc == ERR_NOMEM)
+        return decoder_nomem(d);
+    if (rc == 0)
+        return 0;
+    for (enum attribute_id id = 0; id < N_REGISTER_OPTIONS; id++) {
+        for (struct definition_item *item = def->first[id]; item != NULL; item = item->next) {
+            rc = backup_shorten_text(d, position_of(def, item), &item->value);
+            if (rc != 0)
+                return rc;
+        }
+    }
+    return 0;
+}
+
 /* Applies the defaults of the file's options to the definition at `p`, and builds its spec. */
 static int build_spec(struct service_reader *r, const struct json_pos *p, struct definition *def,
                       struct instance_spec **out)
@@ -137,7 +161,9 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
         return decoder_error(d, p, "\"port\" is missing; expected a number from 0 to 65535");
     if (def->lease.ms > UINT32_MAX)
         return decoder_error(d, &def->lease.pos, "expected a duration up to 24h");
-    int rc = definition_input(d, def, &in);
+    int rc = d->is_backup ? fit_backup_text(d, def) : 0;
+    if (rc == 0)
+        rc = definition_input(d, def, &in);
     if (rc != 0)
         return rc;
     if (r->options->states_ids && in.stated_id == NULL)
@@ -616,6 +642,7 @@ static int read_root(struct service_reader *r, const struct json_pos *root)
     r->check_decoder.skips_unknown = is_top_level;
     r->decoder.skips_unknown = skips_agent_setting;
     int rc = fields_decode(&r->check_decoder, root, &top_check_table, r);
+    r->decoder.is_backup = r->check_decoder.is_backup;
     const json_t *outside = r->options->outside_checks;
     for (size_t i = 0; rc == 0 && i < json_array_size(outside); i++)
         rc = read_top_check(r, &(struct json_pos){.value = json_array_get(outside, i)});

@@ -13,6 +13,8 @@
 
 #include "base/minmax.h"
 #include "base/must.h"
+#include "base/text/ascii.h"
+#include "base/text/utf8.h"
 
 #define DEPTH_MAX      6 /* maximum path depth shown; services[0].checks[1].interval needs 5 */
 #define PATH_MAX_BYTES (32 * DEPTH_MAX)
@@ -140,6 +142,35 @@ bool json_pos_next(struct json_pos_iter *w, struct json_pos *out)
         out->at = advance_text(w);
     w->index++;
     return true;
+}
+
+/* ── strings ── */
+
+void json_pos_bytes(const struct json_pos *p, char *out)
+{
+    enum { ESCAPE_LEN = sizeof("\\u0000") - 1 };
+    const char *source = p->at + 1;
+    const char *value = json_string_value(p->value);
+    const char *end = value + json_string_length(p->value);
+    while (value < end) {
+        if (source[0] != '\\' || source[1] != 'u') {
+            source += source[0] == '\\' ? 2 : 1;
+            *out++ = *value++;
+            continue;
+        }
+        size_t len = utf8_char_len((const uint8_t *)value, (size_t)(end - value));
+        int low_byte = ascii_hex_byte(source + 4);
+        if (ascii_hex_byte(source + 2) == 0xef && low_byte >= 0x80) {
+            *out++ = (char)low_byte;
+        } else {
+            memcpy(out, value, len);
+            out += len;
+        }
+        bool is_surrogate_pair = len == 4;
+        source += is_surrogate_pair ? 2 * ESCAPE_LEN : ESCAPE_LEN;
+        value += len;
+    }
+    *out = '\0';
 }
 
 /* ── error locations ── */

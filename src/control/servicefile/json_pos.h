@@ -55,6 +55,9 @@ struct json_pos_iter json_pos_iter(const struct json_pos *in);
 bool json_pos_next(struct json_pos_iter *w, struct json_pos *out);
 
 unsigned json_pos_line(struct json_source *t, const struct json_pos *p); /* the first line is 1 */
+/* Copies the string at `p`, which must have source text, with the byte 0xNN for each escape from \uef80 to \uefff. This
+ * reverses buf_json_bytes. `out` must hold the string's value and a NUL. */
+void json_pos_bytes(const struct json_pos *p, char *out);
 /* Returns true for null, false, 0, "", [] and {}, which programs write for unset fields. */
 bool json_pos_is_empty(const struct json_pos *p);
 /* Sets t->err to the message, prefixed with the file, line and JSON path. Returns `code`. */
