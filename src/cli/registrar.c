@@ -1,11 +1,13 @@
 /* Converts a service file to pipelined REGISTER requests.
  *
- * The whole file is validated first, so an invalid file registers nothing. If the server rejects an instance, for
+ * The whole file is validated first, so an invalid file registers nothing, except that a restore skips invalid
+ * records. If the server rejects an instance, for
  * example because of a configured limit, the others are still registered. A request, or a whole run, can safely be
  * repeated, because an identical registration only renews the lease. */
 #include "cli/registrar.h"
 
 #include <errno.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -16,11 +18,13 @@
 #include "client/own_address.h"
 #include "client/spec_request.h"
 #include "client/cmdline/screen.h"
+#include "model/registry/quota/account.h"
 
-#define FILE_MAX     (UINT64_C(256) << 20)
-#define REPORTED_MAX 20 /* rejected instances that are reported individually */
+#define FILE_MAX     (UINT64_C(256) << 20) /* except for a restore, which must read whatever the server could hold */
+#define REPORTED_MAX 20                    /* rejected instances that are reported individually */
 
-#define BATCH_MAX (CLIENT_PIPELINE / 2) /* instances, each with up to two requests: REGISTER and DRAIN */
+#define BATCH_MAX   (CLIENT_PIPELINE / 2) /* instances, each with up to two requests: REGISTER and DRAIN */
+#define BATCH_BYTES (1024 * 1024)         /* A batch ends at this size, because it must be sent within one timeout. */
 
 /* ── reading the file ── */
 
@@ -43,8 +47,24 @@ static void print_lines(const char *lines)
         cli_fail(CLI_OK, "%.*s", (int)strcspn(at, "\n"), at);
 }
 
+/* Counts and names a record of a backup that cannot be restored. All are named, because nothing else will show them. */
+static void report_invalid(void *arg, const struct invalid_record *record)
+{
+    struct registrar *r = arg;
+    const char *space = record->id[0] != '\0' ? " " : "";
+    char label[2 * 64 + sizeof("  ")] = "";
+    if (record->name[0] != '\0')
+        snprintf(label, sizeof(label), " %.64s%s%.64s", record->name, space, record->id);
+    r->n_invalid++;
+    cli_fail(CLI_REFUSED, "%s %s%s: %s", r->is_read_back ? "cannot restore" : "skipped", record->kind, label,
+             record->reason);
+    if (r->is_read_back && strcmp(record->kind, "instance") == 0)
+        cli_fail(CLI_REFUSED, "to remove that instance, run `rollcall deregister%s`", label);
+}
+
 /* Parses `text` into r->file, and replaces the contents of `warnings`. Returns the result of service_file_parse. */
-static int parse_text(struct registrar *r, struct buf *text, const char *address, struct buf *warnings, struct err *e)
+static int parse_text(struct registrar *r, const char *text, size_t len, const char *address, struct buf *warnings,
+                      struct err *e)
 {
     static const struct spec_limits limits = {.tags = REQUEST_ARGS_MAX,
                                               .meta = REQUEST_ARGS_MAX,
@@ -53,49 +73,43 @@ static int parse_text(struct registrar *r, struct buf *text, const char *address
                                               .meta_bytes = UINT32_MAX,
                                               .skips_targets =
                                                   true}; /* The server rejects only the affected instance. */
-    const struct service_file_options options = {.label = r->label,
-                                                 .limits = &limits,
-                                                 .size_max = FILE_MAX,
-                                                 .address = address,
-                                                 .address_option = "--address",
-                                                 .allows_leases = true,
-                                                 .rejects_hcl = true,
-                                                 .allows_overrides = true,
-                                                 .is_restore = r->is_restore};
+    struct service_file_options options = {.label = r->label,
+                                           .limits = &limits,
+                                           .size_max = FILE_MAX,
+                                           .address = address,
+                                           .address_option = "--address",
+                                           .allows_leases = true,
+                                           .rejects_hcl = true,
+                                           .allows_overrides = true,
+                                           .is_restore = r->is_restore};
+    struct spec_limits server_limits = spec_default_limits;
+    server_limits.skips_targets = true;
+    if (r->is_restore) {
+        options.limits = &server_limits; /* The server would close the connection after a far larger instance. */
+        options.size_max = SIZE_MAX;
+        options.on_invalid = report_invalid;
+        options.arg = r;
+    }
     buf_reset(warnings);
-    return service_file_parse(buf_cstr(text), text->len, &options, &r->file, warnings, e);
+    return service_file_parse(text, len, &options, &r->file, warnings, e);
 }
 
 /* Parses `text`, and asks the server for the default address only if an instance needs it. Prints any error and returns
  * an exit status. */
-static int parse_with_default(struct registrar *r, struct buf *text, const char *address, struct buf *warnings)
+static int parse_with_default(struct registrar *r, const char *text, size_t len, const char *address,
+                              struct buf *warnings)
 {
     struct err e = {.code = 0};
-    int rc = parse_text(r, text, address, warnings, &e);
+    int rc = parse_text(r, text, len, address, warnings, &e);
     if (rc == ERR_NOTFOUND && r->may_use_own_address) {
         struct own_address own = {.port = NULL};
         if (own_address_find(&own, &r->cli->client, &e) != 0)
             return cli_fail_err(&e);
-        rc = parse_text(r, text, own.text, warnings, &e);
+        rc = parse_text(r, text, len, own.text, warnings, &e);
     }
     if (rc != 0)
         return cli_fail(CLI_REFUSED, "%s", e.text);
     return CLI_OK;
-}
-
-/* Reads and parses a service file into r->file. `address` is the default instance address, or NULL. Prints warnings and
- * any error, and returns an exit status. */
-static int parse(struct registrar *r, const char *path, const char *address)
-{
-    struct buf text, warnings = {0};
-    buf_init(&text, FILE_MAX);
-    int status = read_all(path, &text);
-    if (status == CLI_OK)
-        status = parse_with_default(r, &text, address, &warnings);
-    print_lines(buf_cstr(&warnings));
-    buf_fini(&warnings);
-    buf_fini(&text);
-    return status;
 }
 
 /* Rejects redacted checks, and instances with so many arguments that the server would close the connection. Prints the
@@ -118,13 +132,27 @@ static int verify_items(const struct registrar *r)
     return CLI_OK;
 }
 
-int registrar_read(struct registrar *r, const char *path, const char *address)
+int registrar_parse(struct registrar *r, const char *text, size_t len, const char *address)
 {
-    r->label = strcmp(path, "-") == 0 ? "standard input" : path;
-    int status = parse(r, path, address);
+    struct buf warnings = {0};
+    int status = parse_with_default(r, text, len, address, &warnings);
+    print_lines(buf_cstr(&warnings));
+    buf_fini(&warnings);
     if (status != CLI_OK)
         return status;
     return verify_items(r);
+}
+
+int registrar_read(struct registrar *r, const char *path, const char *address)
+{
+    struct buf text;
+    buf_init(&text, r->is_restore ? 0 : FILE_MAX);
+    r->label = strcmp(path, "-") == 0 ? "standard input" : path;
+    int status = read_all(path, &text);
+    if (status == CLI_OK)
+        status = registrar_parse(r, buf_cstr(&text), text.len, address);
+    buf_fini(&text);
+    return status;
 }
 
 void registrar_fini(struct registrar *r)
@@ -382,8 +410,13 @@ int registrar_run(struct registrar *r, struct client *c)
     while (status == CLI_OK && (at < r->file.n || n > 0)) {
         if (n > 0)
             backoff_sleep(&r->backoff);
-        for (; n < BATCH_MAX && at < r->file.n; at++)
+        uint64_t bytes = 0;
+        for (size_t i = 0; i < n; i++)
+            bytes += storage_of_record(batch[i].item->spec);
+        for (; n < BATCH_MAX && bytes < BATCH_BYTES && at < r->file.n; at++) {
             batch[n++] = (struct batch_item){.item = &r->file.items[at]};
+            bytes += storage_of_record(r->file.items[at].spec);
+        }
         status = try_instances(r, c, batch, &n);
         screen_progress(at - n, r->file.n);
     }
@@ -395,7 +428,7 @@ int registrar_end(const struct registrar *r)
 {
     if (r->n_refused > REPORTED_MAX)
         cli_fail(CLI_REFUSED, "the server rejected %zu more instances or overrides", r->n_refused - REPORTED_MAX);
-    if (r->n_refused > 0 || r->n_undrained > 0)
+    if (r->n_refused > 0 || r->n_invalid > 0 || r->n_undrained > 0)
         return CLI_REFUSED;
     return CLI_OK;
 }

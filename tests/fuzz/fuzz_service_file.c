@@ -1,5 +1,6 @@
 /* Fuzzes the service file parser. Any input is either accepted as a whole or rejected with a source position and a
- * message. Accepted instances have valid names, are in file order and have a lease only if leases are allowed. */
+ * message, as is each record that a restore skips.
+ * Accepted instances have valid names, are in file order and have a lease only if leases are allowed. */
 #include "tests/fuzz/harness.h"
 
 #include <string.h>
@@ -24,6 +25,11 @@ static void check_items(const struct service_file *f, bool allows_leases)
     }
 }
 
+static void check_invalid(void *arg, const struct invalid_record *record)
+{
+    must(strncmp(record->reason, "f:", 2) == 0 && record->name != NULL && record->id != NULL);
+}
+
 static void parse(const char *text, size_t size, bool allows_leases)
 {
     const struct service_file_options o = {.label = "f",
@@ -32,7 +38,8 @@ static void parse(const char *text, size_t size, bool allows_leases)
                                            .address_option = "--address",
                                            .allows_leases = allows_leases,
                                            .allows_overrides = allows_leases,
-                                           .is_restore = allows_leases};
+                                           .is_restore = allows_leases,
+                                           .on_invalid = allows_leases ? check_invalid : NULL};
     struct service_file f;
     struct err e = {.text = ""};
     struct buf warnings;

@@ -1,9 +1,12 @@
 /* rollcall backup: exports all instances, overrides, stored tokens and shared settings, with the registry ID and time.
  *
  * The previous backup is kept if the export fails. It is also kept if no instance is registered, because that suggests
- * a server that has lost its data and needs that backup. */
+ * a server that has lost its data and needs that backup. A new backup that cannot be restored in full is kept, because
+ * its other records are newer. */
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #include "base/io/clock.h"
@@ -14,6 +17,7 @@
 #include "cli/cmd/table.h"
 #include "cli/export/export.h"
 #include "cli/overrides.h"
+#include "cli/registrar.h"
 #include "client/server_info.h"
 #include "cli/signals.h"
 #include "control/servicefile/file.h"
@@ -89,6 +93,27 @@ static int write_head(struct client *c, const struct server_info *info, struct b
     return 0;
 }
 
+/* Reads the new backup as `restore` would. The file is mapped instead of copied, because the server usually shares this
+ * host's memory. Prints any error and returns an exit status. */
+static int read_back(const struct export *x, int fd)
+{
+    const char *label = x->path != NULL ? x->path : "standard output";
+    struct registrar r = {.cli = x->cli, .label = label, .is_restore = true, .is_read_back = true};
+    size_t len = (size_t)lseek(fd, 0, SEEK_END);
+    void *text = mmap(NULL, len, PROT_READ, MAP_PRIVATE, fd, 0);
+    if (text == MAP_FAILED)
+        return cli_fail(CLI_REFUSED, "the backup was written, but cannot be read back: %s", strerror(errno));
+    int status = registrar_parse(&r, text, len, NULL);
+    registrar_fini(&r);
+    munmap(text, len);
+    if (status != CLI_OK)
+        return cli_fail(status, "the backup was written, but `rollcall restore` would reject it");
+    if (r.n_invalid > 0)
+        return cli_fail(CLI_REFUSED, "the backup was written, but `rollcall restore` would skip %zu record%s",
+                        r.n_invalid, r.n_invalid == 1 ? "" : "s");
+    return CLI_OK;
+}
+
 int cli_cmd_backup(struct cli *cli, struct args *a)
 {
     struct client c;
@@ -97,10 +122,11 @@ int cli_cmd_backup(struct cli *cli, struct args *a)
     enum export_outcome outcome = EXPORT_WRITTEN;
     struct buf head = {0};
     bool has_private = false;
+    int fd = -1;
     int status = cli_check_operands(cli, a, 1, 1);
     if (status != CLI_OK)
         return status;
-    struct export x = {.cli = cli, .format = &format_services, .path = a->operands[0]};
+    struct export x = {.cli = cli, .format = &format_services, .path = a->operands[0], .written_fd = &fd};
     if (strcmp(x.path, "-") == 0)
         x.path = NULL;
     else /* block signals, which would otherwise leave a partial temporary file behind */
@@ -123,6 +149,12 @@ int cli_cmd_backup(struct cli *cli, struct args *a)
     buf_fini(&x.last_warnings);
     buf_fini(&head);
     if (rc != 0)
-        return cli_fail_err(&e);
-    return outcome == EXPORT_TOO_FEW ? CLI_TOO_FEW : CLI_OK;
+        status = cli_fail_err(&e);
+    else if (outcome == EXPORT_TOO_FEW)
+        status = CLI_TOO_FEW;
+    else
+        status = read_back(&x, fd);
+    if (fd >= 0)
+        close(fd);
+    return status;
 }

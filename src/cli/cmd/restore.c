@@ -1,7 +1,7 @@
 /* rollcall restore: registers the instances of a backup that the registry has lost.
  *
  * Registered instances are left unchanged, because they are newer than the backup. The others are registered as by
- * `import`, with the same error handling. If the registry ID still matches the backup, no data was lost: the missing
+ * `import`, except that an invalid record is skipped. If the registry ID still matches the backup, no data was lost: the missing
  * instances were deregistered or have expired. They are listed, but restored only with --deregistered.
  * Overrides, host drains, tokens and shared settings follow the same rules.
  *
@@ -81,17 +81,13 @@ static int mark_present(void *arg, const struct catalog_service *s, struct err *
 static void select_items(struct restore *r)
 {
     struct service_file *file = &r->registrar.file;
-    bool should_skip = r->is_same_registry && !r->includes_deregistered;
-    size_t n_selected = 0;
+    service_file_drop_marked(file);
     r->skipped.items = xcalloc(file->n, sizeof(*file->items));
+    if (!r->is_same_registry || r->includes_deregistered)
+        return;
     for (size_t i = 0; i < file->n; i++)
-        if (file->items[i].line == 0)
-            spec_unref(file->items[i].spec);
-        else if (should_skip)
-            r->skipped.items[r->skipped.n++] = file->items[i];
-        else
-            file->items[n_selected++] = file->items[i];
-    file->n = n_selected;
+        r->skipped.items[r->skipped.n++] = file->items[i];
+    file->n = 0;
 }
 
 /* Fetches the server's overrides, and keeps only those to restore in the registrar's file. Those already set are
@@ -220,7 +216,7 @@ static void write_json(const struct restore *r, struct buf *out)
     json_int(&j, "overrides_present", (int64_t)r->n_overrides_present);
     json_int(&j, "overrides_restored", (int64_t)count_restored_overrides(r));
     json_int(&j, "overrides_reset", (int64_t)r->skipped_overrides.n);
-    json_int(&j, "refused", (int64_t)(g->n_refused + g->n_undrained + r->private.n_refused));
+    json_int(&j, "refused", (int64_t)(g->n_refused + g->n_invalid + g->n_undrained + r->private.n_refused));
     json_line_end(&j);
 }
 

@@ -5,6 +5,7 @@
 
 #include <signal.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "base/io/clock.h"
 #include "base/text/cstr.h"
@@ -260,6 +261,8 @@ static int commit(struct export_job *job, enum export_outcome *outcome, struct e
         output_abort(&job->output);
         return 0;
     }
+    if (job->x->written_fd != NULL)
+        *job->x->written_fd = dup(fileno(job->output.file));
     int rc = output_commit(&job->output, job->run.has_serial ? &stamp : NULL, &is_changed, e);
     if (rc != 0)
         return rc;

@@ -34,6 +34,7 @@ struct export
     bool requires_instances; /* write nothing if there are no instances in any state */
     uint64_t expected;       /* instance total for the progress display; 0 disables it */
     char **command;          /* NULL-terminated argv to run after the file changes, or NULL */
+    int *written_fd;         /* if not NULL, receives a descriptor of the new contents, which the caller closes */
     bool is_watch;
     bool is_loaded; /* --load */
     uint32_t interval_ms;

@@ -8,11 +8,14 @@
  *
  *     {"name": "shop", "hash": "9f86...", "rights": "read=* write=web"}
  *     {"name": "old", "hash": "60303...", "revoked": true} */
+#include "config.h" /* _GNU_SOURCE */
+
 #include "control/servicefile/backup.h"
 
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/text/cstr.h"
 #include "base/text/utf8.h"
 #include "model/access/access.h"
 
@@ -34,7 +37,46 @@ int backup_check_version(struct decoder *d, const struct field_value *v, void *t
                          (long long)json_integer_value(version), BACKUP_VERSION);
 }
 
-int backup_shorten_text(struct decoder *d, const struct json_pos *p, const char **text)
+int backup_skip_invalid(struct decoder *d, const struct service_file_options *o, const char *kind, const json_t *record,
+                        int rc)
+{
+    static const char *const name_keys[] = {"name", "service", "host"};
+    bool may_skip = d->is_backup && o->on_invalid != NULL;
+    if (rc == 0 || rc == ERR_NOMEM || !may_skip)
+        return rc;
+    const char *name = NULL;
+    for (size_t i = 0; name == NULL && i < ARRAY_LEN(name_keys); i++)
+        name = json_string_value(json_object_get(record, name_keys[i]));
+    const char *id = json_string_value(json_object_get(record, "id"));
+    o->on_invalid(o->arg, &(struct invalid_record){kind, cstr_or_empty(name), cstr_or_empty(id), d->text.err->text});
+    return 0;
+}
+
+const char *backup_find_instances(const char *text, size_t len)
+{
+    static const char start[] = "{\"backup\": ";
+    static const char list[] = "\n \"services\": [\n";
+    if (len < strlen(start) || memcmp(text, start, strlen(start)) != 0)
+        return NULL;
+    const char *end = text + len - strlen(BACKUP_END);
+    const char *first = memmem(text, (size_t)(end - text), list, strlen(list));
+    if (first == NULL || memcmp(end, BACKUP_END, strlen(BACKUP_END)) != 0)
+        return NULL;
+    first += strlen(list);
+    for (const char *line = first; line < end;) {
+        const char *newline = memchr(line, '\n', (size_t)(end - line));
+        if (newline == NULL || strncmp(line, "  {", 3) != 0)
+            return NULL;
+        const char *last = newline[-1] == ',' ? newline - 2 : newline - 1;
+        if (*last != '}')
+            return NULL;
+        line = newline + 1;
+    }
+    return first;
+}
+
+/* If *text, which is from `p`, has U+FFFD, this warns and points *text to a copy with '?' instead. */
+static int shorten_text(struct decoder *d, const struct json_pos *p, const char **text)
 {
     if (strstr(*text, UTF8_REPLACEMENT) == NULL)
         return 0;
@@ -44,6 +86,31 @@ int backup_shorten_text(struct decoder *d, const struct json_pos *p, const char 
     utf8_shorten_replacements(copy);
     *text = copy;
     json_pos_warn(&d->text, p, "the backup has lost bytes that were not UTF-8; each becomes \"?\"");
+    return 0;
+}
+
+int backup_fit_text(struct decoder *d, struct definition *def)
+{
+    struct spec_input in;
+    struct instance_spec *spec = NULL;
+    int rc = definition_input(d, def, &in);
+    if (rc != 0)
+        return rc;
+    rc = spec_new(&in, &spec_default_limits, &spec, NULL);
+    spec_unref(spec);
+    if (rc == ERR_NOMEM)
+        return decoder_nomem(d);
+    if (rc == 0)
+        return 0;
+    for (enum attribute_id id = 0; id < N_REGISTER_OPTIONS; id++) {
+        for (struct definition_item *item = def->first[id]; item != NULL; item = item->next) {
+            if (item->pos.value == NULL) /* The decoder has added it. */
+                continue;
+            rc = shorten_text(d, &item->pos, &item->value);
+            if (rc != 0)
+                return rc;
+        }
+    }
     return 0;
 }
 
@@ -72,7 +139,7 @@ static int read_override(struct decoder *d, const struct json_pos *p, struct ove
     if (!is_for_host && !is_for_service)
         return decoder_error(d, p, "expected either \"service\", with or without \"id\", or \"host\"");
     if (f.reason.text != NULL && strlen(f.reason.text) > OVERRIDE_REASON_MAX)
-        rc = backup_shorten_text(d, &f.reason.pos, &f.reason.text);
+        rc = shorten_text(d, &f.reason.pos, &f.reason.text);
     if (rc != 0)
         return rc;
     const struct override_request q = {
@@ -83,7 +150,8 @@ static int read_override(struct decoder *d, const struct json_pos *p, struct ove
     return 0;
 }
 
-int backup_read_overrides(struct decoder *d, const struct json_pos *list, struct service_file *file)
+int backup_read_overrides(struct decoder *d, const struct json_pos *list, const struct service_file_options *o,
+                          struct service_file *file)
 {
     size_t n = json_array_size(list->value);
     if (!json_is_array(list->value) || n > BACKUP_OVERRIDES_MAX)
@@ -94,9 +162,10 @@ int backup_read_overrides(struct decoder *d, const struct json_pos *list, struct
     struct json_pos_iter iter = json_pos_iter(list);
     for (struct json_pos p; json_pos_next(&iter, &p);) {
         int rc = read_override(d, &p, &file->overrides[file->n_overrides]);
-        if (rc != 0)
+        if (rc == 0)
+            file->n_overrides++;
+        else if (backup_skip_invalid(d, o, "override", p.value, rc) != 0)
             return rc;
-        file->n_overrides++;
     }
     return 0;
 }
@@ -128,7 +197,7 @@ static int read_rights(struct decoder *d, const struct field_value *v, struct ba
     return 0;
 }
 
-/* Decodes and validates one element of a backup's list of tokens into `out`, which is zeroed. */
+/* Decodes and validates one element of a backup's list of tokens into `out`. */
 static int read_token(struct decoder *d, const struct json_pos *p, struct backup_token *out)
 {
     struct token_fields f = {0};
@@ -144,12 +213,14 @@ static int read_token(struct decoder *d, const struct json_pos *p, struct backup
         return decoder_error(d, &f.name.pos, "%s", cause.text);
     if (!token_hash_is_valid(f.hash.text, strlen(f.hash.text)))
         return decoder_error(d, &f.hash.pos, "expected %d lower-case hexadecimal digits", TOKEN_HASH_LEN);
+    *out = (struct backup_token){.rights = ""};
     strcpy(out->name, f.name.text);
     strcpy(out->hash, f.hash.text);
     return is_revoked ? 0 : read_rights(d, &f.rights, out);
 }
 
-int backup_read_tokens(struct decoder *d, const struct json_pos *list, struct service_file *file)
+int backup_read_tokens(struct decoder *d, const struct json_pos *list, const struct service_file_options *o,
+                       struct service_file *file)
 {
     size_t n = json_array_size(list->value);
     if (!json_is_array(list->value) || n > BACKUP_TOKENS_MAX)
@@ -160,9 +231,10 @@ int backup_read_tokens(struct decoder *d, const struct json_pos *list, struct se
     struct json_pos_iter iter = json_pos_iter(list);
     for (struct json_pos p; json_pos_next(&iter, &p);) {
         int rc = read_token(d, &p, &file->tokens[file->n_tokens]);
-        if (rc != 0)
+        if (rc == 0)
+            file->n_tokens++;
+        else if (backup_skip_invalid(d, o, "token", p.value, rc) != 0)
             return rc;
-        file->n_tokens++;
     }
     return 0;
 }

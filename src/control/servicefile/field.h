@@ -19,7 +19,7 @@ struct decoder {
     struct json_source text;
     struct arena arena; /* decoded values point into this or into the JSON; the caller frees both */
     bool is_lenient;
-    bool is_backup; /* Strings are read with json_pos_bytes. */
+    bool is_backup;                                                     /* Strings are read with json_pos_bytes. */
     bool (*skips_unknown)(struct decoder *d, const struct json_pos *p); /* exempts unknown keys; may be NULL */
     /* Stores the command of a script check, a list of strings, and returns the script's name, which lives at least as
      * long as the arena. If this is NULL, commands are rejected. */

@@ -119,30 +119,6 @@ static const char *id_on_host(const char *host_name, const char *port, char out[
     return strcpy(out, text);
 }
 
-/* Applies backup_shorten_text to all attributes, unless the server would accept them as they are. */
-static int fit_backup_text(struct decoder *d, struct definition *def)
-{
-    struct spec_input in;
-    struct instance_spec *spec = NULL;
-    int rc = definition_input(d, def, &in);
-    if (rc != 0)
-        return rc;
-    rc = spec_new(&in, &spec_default_limits, &spec, NULL);
-    spec_unref(spec);
-    if (rc == ERR_NOMEM)
-        return decoder_nomem(d);
-    if (rc == 0)
-        return 0;
-    for (enum attribute_id id = 0; id < N_REGISTER_OPTIONS; id++) {
-        for (struct definition_item *item = def->first[id]; item != NULL; item = item->next) {
-            rc = backup_shorten_text(d, position_of(def, item), &item->value);
-            if (rc != 0)
-                return rc;
-        }
-    }
-    return 0;
-}
-
 /* Applies the defaults of the file's options to the definition at `p`, and builds its spec. */
 static int build_spec(struct service_reader *r, const struct json_pos *p, struct definition *def,
                       struct instance_spec **out)
@@ -161,7 +137,7 @@ static int build_spec(struct service_reader *r, const struct json_pos *p, struct
         return decoder_error(d, p, "\"port\" is missing; expected a number from 0 to 65535");
     if (def->lease.ms > UINT32_MAX)
         return decoder_error(d, &def->lease.pos, "expected a duration up to 24h");
-    int rc = d->is_backup ? fit_backup_text(d, def) : 0;
+    int rc = d->is_backup ? backup_fit_text(d, def) : 0;
     if (rc == 0)
         rc = definition_input(d, def, &in);
     if (rc != 0)
@@ -501,6 +477,13 @@ static int read_named(struct decoder *d, const struct json_pos *p, struct servic
     return 0;
 }
 
+/* Reads an element of a list of Consul's definitions. */
+static int read_listed_service(struct service_reader *r, const struct field_value *v)
+{
+    int rc = read_service(&r->decoder, v, r);
+    return backup_skip_invalid(&r->decoder, r->options, "instance", v->pos.value, rc);
+}
+
 /* Reads "services", which is a list of Consul's definitions or maps service names to instances. */
 static int read_services(struct decoder *d, const struct field_value *v, void *reader)
 {
@@ -515,7 +498,7 @@ static int read_services(struct decoder *d, const struct field_value *v, void *r
         if (is_map)
             rc = read_named(d, &one.pos, reader);
         else
-            rc = read_service(d, &one, reader);
+            rc = read_listed_service(reader, &one);
         if (rc != 0)
             return rc;
     }
@@ -551,7 +534,7 @@ static int read_overrides(struct decoder *d, const struct field_value *v, void *
 {
     struct service_reader *r = reader;
     if (r->options->allows_overrides)
-        return backup_read_overrides(d, &v->pos, r->file);
+        return backup_read_overrides(d, &v->pos, r->options, r->file);
     json_pos_warn(&d->text, &v->pos, "a service file cannot set overrides; use `rollcall restore`");
     return 0;
 }
@@ -560,7 +543,7 @@ static int read_tokens(struct decoder *d, const struct field_value *v, void *rea
 {
     struct service_reader *r = reader;
     if (r->options->is_restore)
-        return backup_read_tokens(d, &v->pos, r->file);
+        return backup_read_tokens(d, &v->pos, r->options, r->file);
     json_pos_warn(&d->text, &v->pos, "ignored; only `rollcall restore` restores tokens");
     return 0;
 }
@@ -658,6 +641,59 @@ static int read_root(struct service_reader *r, const struct json_pos *root)
 
 /* ── whole file ── */
 
+/* Reads the text of r->decoder as one JSON document. */
+static int read_document(struct service_reader *r, size_t len)
+{
+    struct json_pos root;
+    int rc = json_source_parse(&r->decoder.text, len, &root);
+    if (rc == 0)
+        rc = read_root(r, &root);
+    json_source_fini(&r->decoder.text);
+    return rc;
+}
+
+/* Reads the text of r->decoder as one instance of a backup. */
+static int read_backup_line(struct service_reader *r, size_t len)
+{
+    struct field_value v = {.field = NULL};
+    int rc = json_source_parse(&r->decoder.text, len, &v.pos);
+    if (rc == 0)
+        rc = read_listed_service(r, &v);
+    else
+        rc = backup_skip_invalid(&r->decoder, r->options, "instance", NULL, rc);
+    json_source_fini(&r->decoder.text);
+    return rc;
+}
+
+/* Reads a backup one instance at a time, because the tree of a whole document takes up to 17 times its size.
+ * `instances` is the result of backup_find_instances. */
+static int read_backup(struct service_reader *r, const char *instances, size_t len)
+{
+    struct json_source *source = &r->decoder.text;
+    struct json_source whole = *source;
+    struct buf head = {0};
+    buf_append(&head, whole.text, (size_t)(instances - whole.text));
+    buf_puts(&head, BACKUP_END);
+    source->text = buf_cstr(&head);
+    int rc = head.failed ? decoder_nomem(&r->decoder) : read_document(r, head.len);
+    buf_fini(&head);
+    r->top = (struct definition){.n_items = 0}; /* Its checks were freed with the head. */
+
+    const char *end = whole.text + len - strlen(BACKUP_END);
+    for (const char *line = instances; rc == 0 && line < end;) {
+        const char *newline = memchr(line, '\n', (size_t)(end - line));
+        const char *object_end = newline[-1] == ',' ? newline - 1 : newline;
+        *source = whole;
+        source->text = line;
+        source->counted = NULL;
+        source->lines_before = json_pos_line(&whole, &(struct json_pos){.at = line}) - 1;
+        rc = read_backup_line(r, (size_t)(object_end - line));
+        line = newline + 1;
+    }
+    *source = whole;
+    return rc;
+}
+
 int service_file_compare(const struct service_file_item *a, const struct service_file_item *b)
 {
     char x[INSTANCE_ID_MAX + 1], y[INSTANCE_ID_MAX + 1];
@@ -678,23 +714,45 @@ static int compare_pointers(const void *a, const void *b)
     return (x > y) - (x < y);
 }
 
-/* Returns ERR_BADARG if the file defines an instance twice, or ERR_NOMEM. The order of the items does not change. */
+void service_file_drop_marked(struct service_file *f)
+{
+    size_t n_kept = 0;
+    for (size_t i = 0; i < f->n; i++)
+        if (f->items[i].line == 0)
+            spec_unref(f->items[i].spec);
+        else
+            f->items[n_kept++] = f->items[i];
+    f->n = n_kept;
+}
+
+/* Returns ERR_BADARG if the file defines an instance twice, unless the repetition can be skipped, or ERR_NOMEM. The
+ * order of the items does not change. */
 static int reject_duplicates(struct service_reader *r)
 {
     size_t n = r->file->n;
-    const struct service_file_item **sorted =
-        arena_zalloc(&r->decoder.arena, (n + 1) * sizeof(struct service_file_item *));
+    struct service_file_item **sorted = arena_zalloc(&r->decoder.arena, (n + 1) * sizeof(struct service_file_item *));
     if (sorted == NULL)
         return decoder_nomem(&r->decoder);
     for (size_t i = 0; i < n; i++)
         sorted[i] = &r->file->items[i];
     qsort(sorted, n, sizeof(struct service_file_item *), compare_pointers);
-    for (size_t i = 1; i < n; i++)
-        if (service_file_compare(sorted[i - 1], sorted[i]) == 0)
-            return err_set(r->decoder.text.err, ERR_BADARG,
-                           "%s:%u: instance \"%s\" of service \"%s\" is already defined on line %u",
-                           r->decoder.text.label, sorted[i]->line, sorted[i]->spec->id, sorted[i]->service,
-                           sorted[i - 1]->line);
+    struct err *e = r->decoder.text.err;
+    const struct service_file_item *first = sorted[0];
+    for (size_t i = 1; i < n; i++) {
+        struct service_file_item *item = sorted[i];
+        if (service_file_compare(first, item) != 0) {
+            first = item;
+            continue;
+        }
+        int rc = err_set(e, ERR_BADARG, "%s:%u: instance \"%s\" of service \"%s\" is already defined on line %u",
+                         r->options->label, item->line, item->spec->id, item->service, first->line);
+        if (!r->decoder.is_backup || r->options->on_invalid == NULL)
+            return rc;
+        r->options->on_invalid(r->options->arg,
+                               &(struct invalid_record){"instance", item->service, item->spec->id, e->text});
+        item->line = 0;
+    }
+    service_file_drop_marked(r->file);
     return 0;
 }
 
@@ -741,18 +799,15 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
 {
     struct service_reader r = {
         .decoder.text = {.label = o->label, .text = text, .warnings = warnings, .err = e}, .options = o, .file = out};
-    struct json_pos root;
     *out = (struct service_file){.n = 0};
     size_t size_max = o->size_max > 0 ? o->size_max : SERVICE_FILE_MAX;
     if (len > size_max)
         return err_set(e, ERR_LIMIT, "%s: the file exceeds %zu bytes", o->label, size_max);
     const char *extension = strrchr(o->label, '.');
-    if (cstr_equal(extension, ".hcl"))
+    if (cstr_equal(extension, ".hcl") && !o->is_restore)
         return report_hcl(o, warnings, e);
-    int rc = json_source_parse(&r.decoder.text, len, &root);
-    if (rc != 0)
-        return rc;
-    rc = read_root(&r, &root);
+    const char *instances = o->is_restore ? backup_find_instances(text, len) : NULL;
+    int rc = instances != NULL ? read_backup(&r, instances, len) : read_document(&r, len);
     if (rc == 0)
         rc = reject_duplicates(&r);
     if (rc == 0 && o->keeps_parts)
@@ -760,7 +815,6 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
     if (rc != 0)
         service_file_fini(out);
     arena_fini(&r.decoder.arena);
-    json_source_fini(&r.decoder.text);
     return rc;
 }
 

@@ -31,6 +31,14 @@
 #define BACKUP_TEXT_MAX  40
 #define SERVICE_FILE_MAX (16 * 1024 * 1024) /* default file size limit, in bytes */
 
+/* A record of a backup that cannot be restored. The strings are unvalidated, and valid only during the callback. */
+struct invalid_record {
+    const char *kind;   /* "instance", "override" or "token" */
+    const char *name;   /* of the service, host or token; "" if the record has none */
+    const char *id;     /* of the instance, or "" */
+    const char *reason; /* begins with the file and the line */
+};
+
 struct service_file_options {
     const char *label; /* file name shown in errors and warnings */
     const struct spec_limits *limits;
@@ -48,6 +56,10 @@ struct service_file_options {
     bool is_restore;        /* If false, so do its tokens and shared settings. */
     bool keeps_parts;       /* for merge.h; if false, a check whose service is not in the file causes a warning */
     json_t *outside_checks; /* an array of further top-level checks, or NULL; requires warnings to be NULL */
+    /* If not NULL, an invalid or repeated record of a backup is passed to this function and skipped. The parser
+     * then needs a struct err. */
+    void (*on_invalid)(void *arg, const struct invalid_record *record);
+    void *arg;
 };
 
 struct service_file_item {
@@ -117,6 +129,8 @@ struct service_file {
 int service_file_parse(const char *text, size_t len, const struct service_file_options *o, struct service_file *out,
                        struct buf *warnings, struct err *e) MUST_CHECK;
 void service_file_fini(struct service_file *f);
+/* Frees the items whose line has been set to 0, and keeps the order of the others. */
+void service_file_drop_marked(struct service_file *f);
 
 /* Returns the command of a check, or NULL if it is no script check or names a [script NAME] section. */
 const struct service_command *service_file_command(const struct service_file *f, const struct check_spec *check);

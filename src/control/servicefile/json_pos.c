@@ -62,7 +62,7 @@ static int syntax_error(const struct json_source *t, const json_error_t *j)
 {
     if (j->text[0] == '\0' || json_error_code(j) == json_error_out_of_memory)
         return err_set_code(t->err, ERR_NOMEM);
-    int line = MAX(j->line, 1);
+    int line = (int)t->lines_before + MAX(j->line, 1);
     if (json_error_code(j) == json_error_duplicate_key)
         return err_set(t->err, ERR_BADARG, "%s:%d: %s", t->label, line, j->text);
     /* Omit a string that jansson quotes, because it may be a check's secret. */
@@ -179,7 +179,7 @@ unsigned json_pos_line(struct json_source *t, const struct json_pos *p)
 {
     if (t->counted == NULL || t->counted > p->at) {
         t->counted = t->text;
-        t->line = 1;
+        t->line = t->lines_before + 1;
     }
     for (;;) {
         const char *newline = memchr(t->counted, '\n', (size_t)(p->at - t->counted));

@@ -23,6 +23,7 @@ struct json_source {
     json_t *root;         /* the parsed tree; owned */
     const char *counted;  /* `line` is the line number at this point; lookups in source order resume here */
     unsigned line;
+    unsigned lines_before; /* if `text` is a part of a file, the number of lines that precede it */
 };
 
 /* A JSON value and its position. Valid as long as the source and the positions of its ancestors are. */

@@ -13,8 +13,8 @@ import pytest
 from waiting import FailedAttempt
 
 # All tests in these directories and files count as marked `invariant`.
-INVARIANT_PATHS = {"access", "cluster", "publish", "store", "sys", "test_backup.py", "test_http_cluster.py",
-                   "test_upgrade.py", "test_upgrade_failures.py"}
+INVARIANT_PATHS = {"access", "cluster", "publish", "store", "sys", "test_backup.py", "test_backup_records.py",
+                   "test_http_cluster.py", "test_upgrade.py", "test_upgrade_failures.py"}
 
 failures = []
 failed_attempts = []

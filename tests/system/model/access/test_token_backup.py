@@ -70,15 +70,15 @@ def test_token_that_is_missing_from_the_same_registry_needs_an_option(old):
     backup = json.loads(old.backup.read_text())
     backup["tokens"].append({"name": "dropped", "hash": digest("dropped"), "rights": "admin"})
     assert "token dropped: removed after" in old.admin.cli(old, "restore", "-", stdin=json.dumps(backup)).stdout
+    assert not is_valid(old, "dropped")
     for bad in ({"hash": "x"}, {"name": "a b"}, {"rights": "wirte=web"}, {"revoked": True},
                 {"rights": "read=a " * 200}):
         tokens = [*backup["tokens"], {"name": "bad", "hash": digest("bad"), "rights": "admin", **bad}]
         done = old.admin.cli(old, "restore", "--deregistered", "-", stdin=json.dumps({**backup, "tokens": tokens}),
                              check=False)
         assert done.returncode == 1 and "tokens[5]" in done.stderr
-    assert not is_valid(old, "dropped")
+        assert not is_valid(old, "bad") and is_valid(old, "dropped")
     old.admin.cli(old, "restore", "--deregistered", "-", stdin=json.dumps(backup))
-    assert is_valid(old, "dropped")
 
 
 def test_shared_settings_are_restored_with_their_secrets(server, tmp_path):
