@@ -9,6 +9,8 @@ libservicefile_a_SOURCES = \
 	src/control/servicefile/field.h \
 	src/control/servicefile/file.c \
 	src/control/servicefile/file.h \
+	src/control/servicefile/items.c \
+	src/control/servicefile/items.h \
 	src/control/servicefile/json_pos.c \
 	src/control/servicefile/json_pos.h \
 	src/control/servicefile/merge.c \

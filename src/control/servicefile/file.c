@@ -14,6 +14,7 @@
 #include "base/text/host_port.h"
 #include "control/servicefile/backup.h"
 #include "control/servicefile/definition.h"
+#include "control/servicefile/items.h"
 
 struct service_reader {
     struct decoder decoder;
@@ -694,68 +695,6 @@ static int read_backup(struct service_reader *r, const char *instances, size_t l
     return rc;
 }
 
-int service_file_compare(const struct service_file_item *a, const struct service_file_item *b)
-{
-    char x[INSTANCE_ID_MAX + 1], y[INSTANCE_ID_MAX + 1];
-    int rc = strcmp(label_fold(a->service, x), label_fold(b->service, y));
-    if (rc != 0)
-        return rc;
-    return strcmp(label_fold(a->spec->id, x), label_fold(b->spec->id, y));
-}
-
-/* Orders pointers to items like service_file_compare, and equal instances by their position in the file. */
-static int compare_pointers(const void *a, const void *b)
-{
-    const struct service_file_item *x = *(const struct service_file_item *const *)a;
-    const struct service_file_item *y = *(const struct service_file_item *const *)b;
-    int rc = service_file_compare(x, y);
-    if (rc != 0)
-        return rc;
-    return (x > y) - (x < y);
-}
-
-void service_file_drop_marked(struct service_file *f)
-{
-    size_t n_kept = 0;
-    for (size_t i = 0; i < f->n; i++)
-        if (f->items[i].line == 0)
-            spec_unref(f->items[i].spec);
-        else
-            f->items[n_kept++] = f->items[i];
-    f->n = n_kept;
-}
-
-/* Returns ERR_BADARG if the file defines an instance twice, unless the repetition can be skipped, or ERR_NOMEM. The
- * order of the items does not change. */
-static int reject_duplicates(struct service_reader *r)
-{
-    size_t n = r->file->n;
-    struct service_file_item **sorted = arena_zalloc(&r->decoder.arena, (n + 1) * sizeof(struct service_file_item *));
-    if (sorted == NULL)
-        return decoder_nomem(&r->decoder);
-    for (size_t i = 0; i < n; i++)
-        sorted[i] = &r->file->items[i];
-    qsort(sorted, n, sizeof(struct service_file_item *), compare_pointers);
-    struct err *e = r->decoder.text.err;
-    const struct service_file_item *first = sorted[0];
-    for (size_t i = 1; i < n; i++) {
-        struct service_file_item *item = sorted[i];
-        if (service_file_compare(first, item) != 0) {
-            first = item;
-            continue;
-        }
-        int rc = err_set(e, ERR_BADARG, "%s:%u: instance \"%s\" of service \"%s\" is already defined on line %u",
-                         r->options->label, item->line, item->spec->id, item->service, first->line);
-        if (!r->decoder.is_backup || r->options->on_invalid == NULL)
-            return rc;
-        r->options->on_invalid(r->options->arg,
-                               &(struct invalid_record){"instance", item->service, item->spec->id, e->text});
-        item->line = 0;
-    }
-    service_file_drop_marked(r->file);
-    return 0;
-}
-
 /* Completes the file's parts. Only Consul's definitions can receive checks, so other files need no copy of the text. */
 static int keep_text(struct service_reader *r, size_t len)
 {
@@ -809,7 +748,7 @@ int service_file_parse(const char *text, size_t len, const struct service_file_o
     const char *instances = o->is_restore ? backup_find_instances(text, len) : NULL;
     int rc = instances != NULL ? read_backup(&r, instances, len) : read_document(&r, len);
     if (rc == 0)
-        rc = reject_duplicates(&r);
+        rc = items_reject_duplicates(&r.decoder, o, out);
     if (rc == 0 && o->keeps_parts)
         rc = keep_text(&r, len);
     if (rc != 0)
