@@ -378,6 +378,9 @@ static void describe_match(struct explanation *x, const char *name)
         add_sentence(x, "This name of the service %s is not published, because the zone file shadows it.", name);
     else if (x->match.is_static)
         add_sentence(x, "The name is defined by static zone data.");
+    else if (x->service != NULL && publish_is_withheld(x->context->publisher, x->service->folded))
+        add_sentence(x, "The names of %s get SERVFAIL, because it has crashed this server; see `rollcall alerts`.",
+                     name);
     else if (has_only_expired_instances(x))
         add_sentence(x, "The service %s is down: no instance is registered, and %u expired or crashed.", name,
                      x->n_expired);

@@ -67,6 +67,8 @@ void render_service_fields(struct writer *w, const struct render_context *contex
         writer_number(w, "unresolved", n_unresolved);
     if (s != NULL && s->is_hidden)
         writer_bool(w, "hidden", true);
+    if (s != NULL && publish_is_withheld(context->publisher, s->folded))
+        writer_bool(w, "withheld", true);
     writer_number(w, "revision", s != NULL ? s->revision : 0);
     writer_number(w, "protection_ms", 0); /* Clients that were generated from the API may require it. */
     write_spillover(w, context->publisher, s);

@@ -226,10 +226,11 @@ static void set_error(struct response *resp, uint16_t rcode, const uint8_t *ede,
     resp->ede_len = len;
 }
 
-/* Sets SERVFAIL. This rcode is rare, so it is counted here instead of once per batch. */
-static void set_servfail(struct response *resp, const uint8_t *ede, uint8_t len)
+/* SERVFAIL is rare, so it is counted here instead of once per batch. */
+void response_set_not_ready(struct response *resp)
 {
-    set_error(resp, DNS_SERVFAIL, ede, len);
+    resp->flags &= (uint16_t)~DNS_AA;
+    set_error(resp, DNS_SERVFAIL, ede_not_ready, sizeof(ede_not_ready));
     counter_add(&resp->reader->counters.servfail, 1);
 }
 
@@ -322,7 +323,8 @@ static size_t answer_missing(struct response *resp, struct selection *sel, struc
         resp->flags = 0;
         return answer_out_of_zone(resp, item);
     }
-    if (answer_db_version(resp->reader->db) != resp->version) { /* The name may be in the table by now. */
+    const struct answer_db *db = resp->reader->db;
+    if (db->withheld != NULL || answer_db_version(db) != resp->version) { /* The name may be in the table by now. */
         answer_search(resp, d);
         return finish_local(resp, item);
     }
@@ -417,7 +419,7 @@ __attribute__((cold, noinline)) static size_t answer_not_ready(struct response *
         is_answered = answer_search_while_loading(resp, view);
     if (!is_answered) {
         response_begin(resp, resp->item->cap);
-        set_servfail(resp, ede_not_ready, sizeof(ede_not_ready));
+        response_set_not_ready(resp);
     }
     if (resp->is_forwarded)
         return forward_local(resp, resp->item);

@@ -170,6 +170,26 @@ static void match_wildcard(const struct response *resp, const struct snapshot_do
         m->is_unknown_service = true;
 }
 
+/* Returns true if the name in resp->q is at or below that of a withheld service, or is one of its SRV aliases. */
+static bool is_withheld(const struct response *resp, const struct snapshot_domain *d)
+{
+    const struct parsed_query *q = resp->q;
+    const struct withheld_service *w = resp->reader->db->withheld;
+    size_t apex_at = (size_t)q->name_len - d->apex.len;
+    if (w == NULL || d->is_reverse || apex_at == 0)
+        return false;
+    size_t last_at = 0;
+    while (last_at + 1 + q->exact[last_at] < apex_at)
+        last_at += 1U + q->exact[last_at];
+    const uint8_t *label;
+    size_t len;
+    (void)service_label(q, apex_at, last_at, &label, &len);
+    for (; w != NULL; w = w->next)
+        if (w->has_servfail && strlen(w->folded) == len && memcmp(w->folded, label, len) == 0)
+            return true;
+    return false;
+}
+
 /* Tries the name table, the instance names and the wildcards, in that order. */
 static struct name_match match_once(const struct response *resp, const struct snapshot_domain *d)
 {
@@ -184,6 +204,8 @@ static struct name_match match_once(const struct response *resp, const struct sn
         const struct answer_node *node = match_member(resp, d, 0, &m.member);
         if (node != NULL)
             m.node = node;
+        else if (is_withheld(resp, d))
+            return (struct name_match){.kind = MATCH_WITHHELD};
     }
     if (m.node == NULL && d->has_wildcards)
         match_wildcard(resp, d, &m);

@@ -6,10 +6,11 @@
 #include "nameserver/answer/response.h"
 
 enum match_kind {
-    MATCH_MISSING, /* The name does not exist, and `node` is NULL. */
-    MATCH_NODE,    /* `node` is the name, the wildcard that covers it, instance_node or pointer_node. */
-    MATCH_CUT,     /* `node` is a delegation at or above the name. */
-    MATCH_DNAME,   /* `node` has a DNAME and is above the name. */
+    MATCH_MISSING,  /* The name does not exist, and `node` is NULL. */
+    MATCH_NODE,     /* `node` is the name, the wildcard that covers it, instance_node or pointer_node. */
+    MATCH_CUT,      /* `node` is a delegation at or above the name. */
+    MATCH_DNAME,    /* `node` has a DNAME and is above the name. */
+    MATCH_WITHHELD, /* The name has no records, and belongs to a withheld service. */
 };
 
 struct name_match {

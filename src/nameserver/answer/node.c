@@ -303,6 +303,9 @@ static const uint8_t *put_link(struct response *resp, const struct snapshot_doma
     case MATCH_MISSING:
         put_missing(resp, d, c->name_at);
         break;
+    case MATCH_WITHHELD:
+        response_set_not_ready(resp);
+        break;
     }
     return NULL;
 }

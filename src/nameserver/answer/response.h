@@ -176,6 +176,8 @@ void answer_search(struct response *resp, const struct snapshot_domain *d);
 bool answer_search_while_loading(struct response *resp, enum answer_db_view view);
 /* Stores the hash of the name in resp->q in seen[n]. Returns true if an earlier element has the same value. */
 bool response_is_repeated(const struct response *resp, uint64_t *seen, size_t n);
+/* Sets SERVFAIL with the Extended DNS Error "Not Ready" (RFC 8914 section 4.15). */
+void response_set_not_ready(struct response *resp);
 /* Answers a class CH query, or sets REFUSED. */
 void answer_chaos(struct response *resp);
 

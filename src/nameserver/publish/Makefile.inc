@@ -24,7 +24,8 @@ libpublish_a_SOURCES = \
 	src/nameserver/publish/static.c \
 	src/nameserver/publish/static_text.c \
 	src/nameserver/publish/virtual.c \
-	src/nameserver/publish/virtual.h
+	src/nameserver/publish/virtual.h \
+	src/nameserver/publish/withhold.c
 
 noinst_LIBRARIES += libpublish_io.a
 libpublish_io_a_SOURCES = \

@@ -127,9 +127,13 @@ static int share_nodes(struct publisher *p, const struct snapshot *old, struct s
 /* Creates the table nodes of all registered names in a new snapshot. Returns 0 or ERR_NOMEM. */
 static int create_nodes(struct publisher *p, struct snapshot *snap)
 {
-    MAP_FOR_EACH (struct pub_name, n, &p->names, node)
-        if (pub_name_install(p, snap, n, n->layout) != 0)
-            return ERR_NOMEM;
+    MAP_FOR_EACH (struct pub_name, n, &p->names, node) {
+        p->current_service = n->shared.service->label;
+        int rc = pub_name_install(p, snap, n, n->layout);
+        p->current_service = NULL;
+        if (rc != 0)
+            return rc;
+    }
     return 0;
 }
 

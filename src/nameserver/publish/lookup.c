@@ -157,7 +157,7 @@ static void lookup_service(const struct publisher *p, struct name_parts parts, s
     if (parts.service == NULL)
         return;
     const struct service *s = registry_service(p->registry, parts.service);
-    if (s == NULL || s->is_hidden)
+    if (s == NULL || s->is_hidden || publish_is_withheld(p, s->folded))
         return;
     if (parts.label != NULL)
         out->only = registry_instance(s, parts.label);

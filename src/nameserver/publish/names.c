@@ -305,7 +305,10 @@ int pub_name_prepare(struct publisher *p, struct snapshot *next, struct pub_name
 {
     if (is_removed(n))
         return 0;
-    return publish_existing(p, next, n, true);
+    p->current_service = n->shared.service->label;
+    int rc = publish_existing(p, next, n, true);
+    p->current_service = NULL;
+    return rc;
 }
 
 int pub_name_publish(struct publisher *p, struct snapshot *snap, struct pub_name *n)

@@ -232,6 +232,8 @@ int publish_pick(struct publisher *p, const struct pick_request *rq, struct publ
     struct service *s = registry_service(p->registry, rq->service);
     if (s == NULL)
         return err_set(e, ERR_NOTFOUND, "unknown service \"%s\"", rq->service);
+    if (publish_is_withheld(p, s->folded))
+        return err_set(e, ERR_NOTFOUND, "service \"%s\" has crashed this server; see `rollcall alerts`", rq->service);
     if (pub_sync(p) != 0)
         return err_set_code(e, ERR_NOMEM);
     struct candidates c = {.service = s};

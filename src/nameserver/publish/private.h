@@ -109,8 +109,9 @@ struct publisher {
     struct list replan, unreported;              /* Lists of struct pub_regions, earliest first. */
     publish_spillover_fn *on_spillover;          /* Reports spillover changes; may be NULL. */
     void *spillover_arg;
-    struct pub_virtuals virtuals;  /* Those of the current snapshot. */
-    struct template_source source; /* For static names. */
+    struct pub_virtuals virtuals;         /* Those of the current snapshot. */
+    struct template_source source;        /* For static names. */
+    const char *volatile current_service; /* See publish_current_service, which a signal handler calls. */
 };
 
 /* Returns the current snapshot, or NULL before the first publish_configure. */

@@ -65,6 +65,11 @@ void publisher_free(struct publisher *p)
     }
     retire_free_all(&p->replaced);
     pub_failed_expire(p, UINT64_MAX);
+    while (p->db->withheld != NULL) {
+        struct withheld_service *w = p->db->withheld;
+        p->db->withheld = w->next;
+        free(w);
+    }
     map_fini(&p->names);
     map_fini(&p->failed.names);
     template_source_fini(&p->source);
@@ -135,14 +140,18 @@ void publish_effect(struct publisher *p, const struct effect *x)
 {
     if (x->type == EFFECT_CHANGE) {
         p->serial.is_outdated = true;
-        effect_change(p, &x->u.change);
+        p->current_service = x->u.change.service->folded;
+        if (!publish_is_withheld(p, x->u.change.service->folded))
+            effect_change(p, &x->u.change);
     } else if (x->type == EFFECT_LEASE) {
         const struct instance *i = x->u.lease.instance;
+        p->current_service = i->service->folded;
         if (i->publish != NULL && i->spec != NULL)
             pub_instance_renewed(p, i);
     } else if (x->type == EFFECT_SETTING && x->u.setting.setting->kind == SETTING_TOKEN) {
         pub_nodes_note_token(p);
     }
+    p->current_service = NULL;
 }
 
 /* ── flush ── */
@@ -150,7 +159,11 @@ void publish_effect(struct publisher *p, const struct effect *x)
 /* Publishes the first name of a queue that is not empty, which takes it off the queue. Returns 0 or ERR_NOMEM. */
 static int publish_first(struct publisher *p, struct list *queue)
 {
-    return pub_name_publish(p, publisher_snapshot(p), CONTAINER_OF(queue->next, struct pub_name, dirty));
+    struct pub_name *n = CONTAINER_OF(queue->next, struct pub_name, dirty);
+    p->current_service = n->shared.service->label;
+    int rc = pub_name_publish(p, publisher_snapshot(p), n);
+    p->current_service = NULL;
+    return rc;
 }
 
 /* Publishes all dirty names, including those that become dirty meanwhile, and a bounded part of the background. */

@@ -80,6 +80,15 @@ uint64_t publish_name_count(const struct publisher *p);
 /* Returns the number of list edits plus names published since startup, a clock-independent measure of work. */
 uint64_t publish_visits(const struct publisher *p);
 
+/* Returns the normalised name of the service that is being published, or NULL. Async-signal-safe. */
+const char *publish_current_service(const struct publisher *p);
+/* Keeps a service out of DNS: its names get SERVFAIL unless a static name hides them. Call it at most once for a
+ * normalised name, before the first effect and before the workers start. Returns 0 or ERR_NOMEM. */
+int publish_withhold(struct publisher *p, const char *folded) MUST_CHECK;
+bool publish_is_withheld(const struct publisher *p, const char *folded);
+/* Publishes a withheld service at once. Call it after publish_configure, and not between the effects of a step. */
+void publish_release(struct publisher *p, const char *folded);
+
 /* How the queries for one service are distributed among regions; see nameserver/answer/db/spillover.h. */
 struct publish_shares {
     size_t n;         /* Number of regions. The arrays are indexed by region number - 1. */

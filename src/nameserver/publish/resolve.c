@@ -25,6 +25,7 @@
 #define NO_RECORDS "the name has no address records"
 #define NO_HEALTHY "the name has no healthy instance"
 #define DELEGATED  "the name is delegated to another server, which is not followed"
+#define WITHHELD   "the name belongs to a service that has crashed this server"
 #define LOOP       "the name leads into a loop of aliases"
 #define TOO_LONG   "the name leads through more than 8 aliases in a row"
 #define TOO_MANY   "the name leads to too many other names or instances"
@@ -307,6 +308,8 @@ static bool search_local(struct search *s, const struct snapshot_domain *d, cons
     const struct name_match m = match_published(s->p->db, d, name);
     if (m.kind == MATCH_MISSING)
         return fail(s, NOT_FOUND);
+    if (m.kind == MATCH_WITHHELD)
+        return fail(s, WITHHELD);
     if (m.kind == MATCH_CUT)
         return fail(s, DELEGATED);
     const struct response_template *tmpl = node_template(m.node);

@@ -76,8 +76,10 @@ void pub_spillover_report(struct publisher *p)
         list_remove(&r->unreported);
         r->report_ms = 0;
         r->reported = r->spillover;
+        p->current_service = r->name->shared.service->label;
         if (changed != 0 && r->name->service != NULL)
             report(p, r->name->service, changed);
+        p->current_service = NULL;
     }
 }
 

@@ -150,39 +150,63 @@ static int add_instance(struct virtual_search *s, const struct instance *i)
     return 0;
 }
 
-/* Adds the instances that DNS serves under the name, including standby instances. Returns 0 or ERR_NOMEM. */
+/* Counts an instance of the name, and adds it if DNS serves it, even as a standby. Returns 0 or ERR_NOMEM. */
+static int consider(struct virtual_search *s, const struct instance *i, struct served_name rules,
+                    struct virtual_targets *out)
+{
+    out->n_tag_holders++;
+    if (!served_rules[instance_reason(i, rules)].is_in_name)
+        return 0;
+    size_t n_before = s->n;
+    if (add_instance(s, i) != 0)
+        return ERR_NOMEM;
+    if (s->n == n_before)
+        out->n_unusable++;
+    return 0;
+}
+
+/* Considers the members of the name. Returns 0 or ERR_NOMEM. */
 static int collect(struct virtual_search *s, const struct pub_name *name, struct virtual_targets *out)
 {
     struct member_cursor at = {.list = pub_latest_list(name)};
     const struct served_name rules = pub_served_name(at.list, pub_head(name)->service);
     for (const struct instance *i = member_next_instance(&at); i != NULL; i = member_next_instance(&at)) {
-        out->n_tag_holders++;
-        if (!served_rules[instance_reason(i, rules)].is_in_name)
-            continue;
         if (s->n_examined == EXAMINED_MAX)
             break;
-        size_t n_before = s->n;
-        if (add_instance(s, i) != 0)
+        if (consider(s, i, rules, out) != 0)
             return ERR_NOMEM;
-        if (s->n == n_before)
-            out->n_unusable++;
     }
     return 0;
 }
 
-static bool is_demoted(const struct instance_spec *d, const char *tag)
+static bool has_tag(const struct instance_spec *d, const char *tag)
 {
     for (size_t k = 0; k < d->n_tags; k++)
         if (label_equal(d->more->tags[k], tag))
-            return false;
-    return d->is_demoted;
+            return true;
+    return false;
+}
+
+/* Like collect, for a withheld service, which has no member lists. A host would believe an empty list of targets, and
+ * unlike a resolver it would not ask another node. */
+static int collect_withheld(struct virtual_search *s, const struct service *service, const char *tag,
+                            struct virtual_targets *out)
+{
+    LIST_FOR_EACH (const struct instance, i, &service->ordered, link) {
+        if (s->n_examined == EXAMINED_MAX)
+            break;
+        bool is_member = tag[0] == '\0' || has_tag(i->spec, tag);
+        if (is_member && consider(s, i, served_name_of(service), out) != 0)
+            return ERR_NOMEM;
+    }
+    return 0;
 }
 
 static void collect_demoted(const struct virtual_search *s, const struct service *service, const char *tag,
                             struct virtual_targets *out)
 {
     LIST_FOR_EACH (const struct instance, i, &service->ordered, link) {
-        if (!is_demoted(i->spec, tag))
+        if (!i->spec->is_demoted || has_tag(i->spec, tag))
             continue;
         const struct address_set set = addresses_of(s, i);
         unsigned n = s->is_v6 ? set.n_v6 : set.n_v4;
@@ -276,15 +300,18 @@ int publish_virtual_targets(struct publisher *p, const struct config_virtual *v,
     const struct pub_name *name = pub_name_find(p, NULL, NAME_SERVICE, v->service);
     if (name != NULL && v->tag[0] != '\0')
         name = pub_name_find(p, name, NAME_LABEL, v->tag);
-    if (name == NULL || pub_latest_list(name) == NULL || pub_head(name)->service == NULL)
+    const struct service *service = registry_service(p->registry, v->service);
+    bool is_withheld = publish_is_withheld(p, v->service);
+    bool is_published = name != NULL && pub_latest_list(name) != NULL;
+    if (service == NULL || (!is_published && !is_withheld))
         return 0;
     struct virtual_search s = {
         .p = p, .is_v6 = v->at.is_v6, .client_region = pub_region_of_client(p->regions, client, client_len)};
-    int rc = collect(&s, name, out);
+    int rc = is_withheld ? collect_withheld(&s, service, v->tag, out) : collect(&s, name, out);
     if (v->tag[0] != '\0')
-        collect_demoted(&s, pub_head(name)->service, v->tag, out);
+        collect_demoted(&s, service, v->tag, out);
     if (rc == 0 && s.n > 0) {
-        if (!share_by_region(&s, name))
+        if (is_withheld || !share_by_region(&s, name))
             share_out(&s, 0, SPILLOVER_SLOTS);
         out->items = calloc(s.n, sizeof(*out->items));
         if (out->items != NULL)

@@ -20,6 +20,7 @@ static const struct api_member service[] = {
     COUNTS,
     {"unresolved", "optional integer", "The number of healthy instances whose host name has no address."},
     {"hidden", "optional boolean", "True if a dot in its name or the zone file keeps the service out of DNS."},
+    {"withheld", "optional boolean", "The service has crashed this server, so its names get SERVFAIL here."},
     {"revision", "integer", REVISION},
     {"protection_ms", "integer", "Always 0. It remains for programs that read it."},
     {"spillover", "array of string", "The regions whose clients also receive instances from other regions."},

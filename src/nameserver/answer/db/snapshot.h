@@ -84,6 +84,14 @@ struct answer_host {
     struct balance_source sources[];
 };
 
+/* A service that has crashed the publisher. The list is complete before the workers start. */
+struct withheld_service {
+    struct withheld_service *next;
+    bool is_skipped;           /* The publisher ignores it. Control thread only. */
+    _Atomic bool has_servfail; /* Its missing names get SERVFAIL. */
+    char folded[SERVICE_NAME_MAX + 1];
+};
+
 struct answer_db {
     _Atomic(struct answer_host *) host;  /* Never NULL. */
     _Atomic(struct snapshot *) snapshot; /* NULL before the first publish_configure. */
@@ -96,6 +104,7 @@ struct answer_db {
     struct member_index members; /* Members by instance name and by IP address. */
     /* Names of the services whose last instance recently failed and was removed, or NULL. Owned by the publisher. */
     _Atomic(struct id_filter *) failed_services;
+    struct withheld_service *withheld; /* Normally NULL. Owned by the publisher. */
     struct rcu rcu;
     struct retire_batch batch; /* Replaced data whose RCU grace period has not begun. Control thread only. */
     unsigned n_readers;
