@@ -4,6 +4,8 @@ libdaemon_a_SOURCES = \
 	src/daemon/args.c \
 	src/daemon/args.h \
 	src/daemon/confine.c \
+	src/daemon/crashes.c \
+	src/daemon/crashes.h \
 	src/daemon/inputs.c \
 	src/daemon/inputs.h \
 	src/daemon/limits.c \

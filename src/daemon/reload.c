@@ -77,6 +77,7 @@ int server_reload(struct server *s, struct err *e)
     server_shared_update(s);
     int rc = server_read_and_apply(s, e);
     if (rc == 0) {
+        crashes_release_all(s);
         s->pending_reloads++; /* server_reload_tick reports it. */
         return 0;
     }

@@ -63,6 +63,7 @@ static void on_module_event(void *arg, enum module_event event)
     struct server *s = arg;
     if (event == MODULE_SELF_CHECK) {
         server_shared_self_check(s);
+        crashes_self_check(s);
         retry_taken_ports(s);
     }
     if (event == MODULE_SYNCED) {
@@ -130,7 +131,9 @@ static void on_probe(void *arg, const struct probe_job *job)
 /* Called by the core for each registry change, which it passes to the modules. */
 static void on_change(void *arg, const struct registry_change *change)
 {
-    modules_change(&((struct server *)arg)->modules, change);
+    struct server *s = arg;
+    crashes_note_change(s, change);
+    modules_change(&s->modules, change);
 }
 
 /* Called by the core for each changed setting, which it passes to the modules. */
@@ -438,6 +441,8 @@ static int start_store(struct server *s, struct err *e)
 static int start_core(struct server *s, struct err *e)
 {
     int rc = make_core(s);
+    if (rc == 0)
+        rc = crashes_start(s);
     if (rc != 0)
         return rc;
     rc = modules_start(s, MODULE_STAGE_CORE, e);
@@ -593,6 +598,7 @@ static void finish_queries(struct server *s)
 
 void server_run(struct server *s)
 {
+    crashes_serve(s);
     main_loop_begin(s->main_loop);
     ev_run(s->loop, 0);
     if (s->lifecycle.stop == STOP_SIGNAL)
@@ -626,6 +632,7 @@ static void ignore_signals(void)
 void server_stop(struct server *s)
 {
     ignore_signals();
+    crashes_stop(s);
     old_process_stop(s);
     modules_stop(&s->modules);
     resolver_free(s->resolver);

@@ -10,6 +10,7 @@
 
 #include "cluster/io/module.h"
 #include "control/core/core.h"
+#include "daemon/crashes.h"
 #include "daemon/inputs.h"
 #include "daemon/listen_watch.h"
 #include "daemon/shared.h"
@@ -36,6 +37,7 @@ struct server {
     struct inputs *at_workers;   /* what the modules of MODULE_STAGE_DNS started with; kept like `initial` */
     struct shared_state shared;
     struct server_tokens tokens;
+    struct crashes crashes;
     struct peer_operators operators;
     struct sockets sockets;
     struct listen_watch listen_watch; /* which addresses of `sockets` the host lacks */
@@ -170,6 +172,8 @@ int server_confine(struct server *s, struct err *e) MUST_CHECK; /* drops privile
 
 /* ── storage.c, in calling order ── */
 
+/* --dev shares nothing with an installed server, so it uses only a state directory of its own. */
+bool server_has_state_dir(const struct server *s);
 int server_store_check(const struct config *c, struct err *e) MUST_CHECK; /* for -t: checks write access */
 /* For --repair: switches to the server's user, repairs the SQLite file and prints the outcome. */
 int server_store_salvage(const struct config *c, struct err *e) MUST_CHECK;

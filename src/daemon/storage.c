@@ -46,6 +46,11 @@ static bool is_denied(const char *path, int mode)
     return access(path, mode) != 0 && errno != ENOENT;
 }
 
+bool server_has_state_dir(const struct server *s)
+{
+    return !s->source.is_dev || strcmp(s->initial->config->server.state_dir, CONFIG_STATE_DIR) != 0;
+}
+
 int server_store_check(const struct config *c, struct err *e)
 {
     if (store_config(c)->type != STORE_TYPE_SQLITE)

@@ -24,17 +24,11 @@ static const char *marker_path(const struct server *s, char out[PATH_MAX])
     return out;
 }
 
-/* --dev shares nothing with an installed server, so it has a marker only in a state directory of its own. */
-static bool uses_marker(const struct server *s)
-{
-    return !s->source.is_dev || strcmp(s->initial->config->server.state_dir, CONFIG_STATE_DIR) != 0;
-}
-
 /* An error other than the absence of the file, such as one of the disk, counts as its presence. */
 static bool has_marker(const struct server *s)
 {
     char path[PATH_MAX];
-    if (!uses_marker(s))
+    if (!server_has_state_dir(s))
         return false;
     if (access(marker_path(s, path), F_OK) == 0)
         return true;
@@ -82,7 +76,7 @@ static void close_if_stored(struct server *s)
     if (s->tokens.has_had_stored || registry_next_token(s->registry, &cursor) == NULL)
         return;
     s->tokens.has_had_stored = true;
-    s->tokens.needs_marker = uses_marker(s);
+    s->tokens.needs_marker = server_has_state_dir(s);
 }
 
 /* Builds the token set, which is NULL for an open server. Returns 0 or ERR_NOMEM. */
