@@ -118,7 +118,9 @@ static int call_with_retries(struct cli *cli, struct client *c, const char *cons
     struct backoff backoff = backoff_new();
     struct reply unconfirmed = {.text = NULL};
     int rc = call_with_failover(c, argv, n, out, &unconfirmed, e);
-    while (rc == 0 && reply_is_unavailable(out) && cli->retries && !backoff_is_exhausted(&backoff)) {
+    while (cli->retries && !backoff_is_exhausted(&backoff)) {
+        if (rc != 0 || !reply_is_unavailable(out))
+            break;
         set_aside(out, &unconfirmed);
         client_failover(c);
         backoff_sleep(&backoff);

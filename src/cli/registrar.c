@@ -1,9 +1,9 @@
 /* Converts a service file to pipelined REGISTER requests.
  *
  * The whole file is validated first, so an invalid file registers nothing, except that a restore skips invalid
- * records. If the server rejects an instance, for
- * example because of a configured limit, the others are still registered. A request, or a whole run, can safely be
- * repeated, because an identical registration only renews the lease. */
+ * records. If the server rejects an instance, for example because of a configured limit, the others are still
+ * registered. A request, or a whole run, can safely be repeated, because an identical registration only renews the
+ * lease. */
 #include "cli/registrar.h"
 
 #include <errno.h>

@@ -1,8 +1,8 @@
 /* rollcall restore: registers the instances of a backup that the registry has lost.
  *
  * Registered instances are left unchanged, because they are newer than the backup. The others are registered as by
- * `import`, except that an invalid record is skipped. If the registry ID still matches the backup, no data was lost: the missing
- * instances were deregistered or have expired. They are listed, but restored only with --deregistered.
+ * `import`, except that an invalid record is skipped. If the registry ID still matches the backup, no data was lost:
+ * the missing instances were deregistered or have expired. They are listed, but restored only with --deregistered.
  * Overrides, host drains, tokens and shared settings follow the same rules.
  *
  * An instance that registers between the comparison and the restore is overwritten with the backup's spec until it

@@ -191,9 +191,9 @@ static inline uint8_t *put_label(uint8_t *at, const char *text, size_t len)
 }
 
 /* Appends ID.SERVICE.DOMAIN for a member, with "all." in front if the ID is a reserved label. A NULL `id` stands for
- * all.ID with the exact ID. The service has a capital for each bit of `upper_case`, but '-' for '_', because a target is
- * a host name (RFC 952, RFC 1123), in which clients reject '_'. The length limits on names and domains ensure that the
- * result is valid. */
+ * all.ID with the exact ID. The service has a capital for each bit of `upper_case`, but '-' for '_', because a target
+ * is a host name (RFC 952, RFC 1123), in which clients reject '_'. The length limits on names and domains ensure that
+ * the result is valid. */
 static void put_target(struct buf *out, const struct member *m, const char *id, uint64_t upper_case,
                        const struct dns_name *apex)
 {

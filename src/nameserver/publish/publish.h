@@ -56,8 +56,8 @@ void publisher_free(struct publisher *p);
 int publish_configure(struct publisher *p, const struct publish_options *o, uint64_t now_ms) MUST_CHECK;
 /* Returns true while names that a reload has outdated are still waiting to be published in the background. */
 bool publish_is_catching_up(const struct publisher *p);
-/* Applies an EFFECT_CHANGE or EFFECT_LEASE in O(names of the instance), notes the EFFECT_SETTING of a token, and ignores
- * other effects. If memory runs out, a later flush catches up. */
+/* Applies an EFFECT_CHANGE or EFFECT_LEASE in O(names of the instance), notes the EFFECT_SETTING of a token, and
+ * ignores other effects. If memory runs out, a later flush catches up. */
 void publish_effect(struct publisher *p, const struct effect *x);
 /* Publishes the dirty names. Call once per event loop iteration, before replies are sent. Workers derive the
  * lease clock from the difference between `now_ms` and the monotonic time `mono_ms`. Returns 0, ERR_NOMEM, or
