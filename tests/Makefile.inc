@@ -123,3 +123,9 @@ NAMES_SEEDS = 1 1000
 .PHONY: check-names
 check-names: tests/sim/test_names_random$(EXEEXT)
 	tests/sim/test_names_random $(NAMES_SEEDS)
+
+# Hostile names through stores, reloads, exports and backups. CI runs these seeds.
+JOURNEY_SEEDS = 1 400
+.PHONY: check-journeys
+check-journeys: tests/fuzz/journey/test_journey$(EXEEXT)
+	tests/fuzz/journey/test_journey $(JOURNEY_SEEDS)

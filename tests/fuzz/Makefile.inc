@@ -84,3 +84,5 @@ if !FUZZING_ON
 TESTS += $(fuzz_programs)
 endif
 EXTRA_DIST += tests/fuzz/corpus tests/fuzz/lsan.supp tests/fuzz/run
+
+include tests/fuzz/journey/Makefile.inc
