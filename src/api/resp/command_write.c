@@ -389,6 +389,12 @@ static bool is_seen_at(const struct access_client *client, const char *address)
     return strcmp(address, client->address) == 0 || (client->is_local && host_is_loopback(address));
 }
 
+/* Recognizes "@ADDRESS". With a second '@', it is TOKEN@HOST for a token whose name begins with one. */
+static bool stands_for_own_host(const char *host)
+{
+    return strrchr(host, '@') == host;
+}
+
 /* Returns the host that the client wants to drain or undrain, or NULL after an error reply. "@ADDRESS" stands for its
  * own TOKEN@HOST. It must be the address that the server sees, because several hosts may share a translated one. */
 static const char *authorized_host(struct command_call *call)
@@ -396,11 +402,11 @@ static const char *authorized_host(struct command_call *call)
     const struct access_client *client = &call->client->access;
     const char *host = call->argv[1].text;
     const char *own = own_host(call, call->own_host);
-    bool is_own = host[0] == '@' || strcmp(host, own) == 0;
+    bool is_own = stands_for_own_host(host) || strcmp(host, own) == 0;
 
     if (!(is_own && access_may_write_some(client)) && !command_authorize(call, RIGHT_WRITE, NULL))
         return NULL;
-    if (host[0] == '@' && !is_seen_at(client, host + 1)) {
+    if (stands_for_own_host(host) && !is_seen_at(client, host + 1)) {
         command_fail(call, ERR_BADARG,
                      "the server sees this host as %s; if no other host with this token shares that address, "
                      "use --host %s",
@@ -427,7 +433,7 @@ enum command_outcome command_host(struct command_call *call)
     if (argc > 4)
         return command_bad_arg(call, 4, "MACHINE and a number");
     bool is_own_machine =
-        call->argv[1].text[0] == '@' && !registry_host_is_shared(call->server->registry, host, machine);
+        stands_for_own_host(call->argv[1].text) && !registry_host_is_shared(call->server->registry, host, machine);
     if (!is_own_machine || !nodes_may_use(command_nodes_of(call), FEATURE_MACHINE))
         machine = 0;
     call->event = (struct event){

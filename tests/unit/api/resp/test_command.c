@@ -530,6 +530,13 @@ static void a_writer_of_any_service_may_drain_its_own_host(void **state)
     expect("HOST @127.0.0.1 DRAIN\n", ":0\r\n");
 }
 
+static void the_token_of_a_drained_host_may_begin_with_an_at_sign(void **state)
+{
+    expect("HOST @ops@10.0.0.8 DRAIN\n", ":0\r\n");
+    expect_has("OVERRIDE\n", "@ops@10.0.0.8");
+    expect("HOST @ops@10.0.0.8 OFF\n", ":1\r\n");
+}
+
 static void only_a_holder_that_leaves_the_lease_to_the_server_is_a_keeper(void **state)
 {
     static const char *const others[] = {
@@ -636,6 +643,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(alerts_accepts_patterns_as_long_as_a_service_name, setup, teardown),
         cmocka_unit_test_setup_teardown(commands_need_their_rights, setup_tokens, teardown),
         cmocka_unit_test_setup_teardown(a_writer_of_any_service_may_drain_its_own_host, setup_tokens, teardown),
+        cmocka_unit_test_setup_teardown(the_token_of_a_drained_host_may_begin_with_an_at_sign, setup, teardown),
         cmocka_unit_test_setup_teardown(only_a_holder_that_leaves_the_lease_to_the_server_is_a_keeper, setup_tokens,
                                         teardown),
         cmocka_unit_test_setup_teardown(a_token_leaves_behind_its_lasting_instances, setup_tokens, teardown),
