@@ -58,13 +58,13 @@ static size_t without_number(const char *name, size_t len)
 
 /* Writes what stands for the token in TOKEN@HOST, given the first `len` bytes of its name. The result is the key of a
  * drain and is parsed again, so it must not end with a number. A name with several numbers, such as shop-v2.1.0, is
- * no successor and stays apart from other tokens, as shop-v2.1_0. */
+ * no successor and stays apart from other tokens, as shop-v2.1~0. */
 static char *token_stem(const char *name, size_t len, char out[OVERRIDE_TOKEN_MAX + 1])
 {
     size_t stem_len = without_number(name, len);
     cstr_from_bytes(out, name, len);
     bool has_several_numbers = without_number(name, stem_len) < stem_len;
-    out[stem_len] = has_several_numbers ? '_' : '\0';
+    out[stem_len] = has_several_numbers ? '~' : '\0';
     return out;
 }
 
