@@ -84,15 +84,6 @@ static void write_addresses(struct format_run *f, const char *owner, struct zone
     free(addresses);
 }
 
-/* Returns "all." for a tag or ID that starts with a reserved label, such as "peers", because it is served only after
- * that prefix. Otherwise returns "". */
-static const char *reserved_prefix_of(const char *tag_or_id)
-{
-    if (label_is_reserved(tag_or_id))
-        return LABEL_ALL ".";
-    return "";
-}
-
 /* Writes an SRV RRset whose targets are the instances' own names. */
 static void write_srv(struct format_run *f, const char *owner, struct zone_group g)
 {
@@ -102,10 +93,11 @@ static void write_srv(struct format_run *f, const char *owner, struct zone_group
         srv_weights_add(&all, g.members[i].instance->srv_weight);
     for (const struct zone_member *m = g.members; m < g.members + g.n; m++) {
         const char *target = m->instance->target;
+        const char *prefix = target == m->instance->stated_id ? "" : m->instance->id_prefix;
         if (m->instance->ordinal == 0)
             buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s%s.%s\n", owner, m->instance->spec->priority,
-                       srv_weights_scale(&all, m->instance->srv_weight), m->port, reserved_prefix_of(target),
-                       label_fold(target, id), g.service->folded);
+                       srv_weights_scale(&all, m->instance->srv_weight), m->port, prefix, label_fold(target, id),
+                       g.service->folded);
     }
 }
 
@@ -218,7 +210,7 @@ static struct zone_member member_of(const struct catalog_instance *i, unsigned r
 static void write_tag(struct format_run *f, const char *owner, struct zone_group g)
 {
     char name[OWNER_MAX];
-    int len = snprintf(name, sizeof(name), "%s%s", reserved_prefix_of(owner), owner);
+    int len = snprintf(name, sizeof(name), "%s%s", label_is_reserved(owner) ? LABEL_ALL "." : "", owner);
     if (name_fits(f, (size_t)len))
         write_a_aaaa_srv(f, name, g);
     if (!label_is_reserved(owner))
@@ -369,7 +361,7 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
 {
     char owner[OWNER_MAX], id[INSTANCE_ID_MAX + 1];
     const struct zone_member m = member_of(i, CATALOG_ALL_RECORDS);
-    snprintf(owner, sizeof(owner), "%s%s.%s", reserved_prefix_of(i->spec->id), label_fold(i->spec->id, id), s->folded);
+    snprintf(owner, sizeof(owner), "%s%s.%s", i->id_prefix, label_fold(i->spec->id, id), s->folded);
     f->n_instances++;
     if (f->statics.ptr_domain != NULL) {
         if (i->spec->has_v4 && !i->has_host)

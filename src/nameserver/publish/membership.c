@@ -88,6 +88,16 @@ static const struct member_list *listed_members(const struct publisher *p, const
     return pub_latest_list(n);
 }
 
+bool publish_is_name_of_host(const struct publisher *p, const struct service *s, const char *label)
+{
+    char folded[TAG_MAX + 1];
+    const struct pub_name *head = s->publish;
+    if (head == NULL || !name_is_of_node(&head->shared))
+        return false;
+    const struct pub_name *n = pub_name_find(p, head, NAME_LABEL, tag_fold(label, folded));
+    return n != NULL && pub_label_is_static(p, publisher_snapshot(p), n);
+}
+
 struct publish_membership publish_listed(const struct publisher *p, const struct instance *i, size_t name,
                                          const char *label)
 {
@@ -97,7 +107,9 @@ struct publish_membership publish_listed(const struct publisher *p, const struct
     const struct pub_name *head = i->service->publish;
     bool is_taken_by_port = is_tag && head != NULL && pub_port_of_tag(p, head, label) != NULL;
     bool is_only_below_all = is_tag && label_is_reserved(label); /* all.TAG.NAME has the standby instances. */
-    const struct served_name rules = {.is_hidden = i->service->is_hidden || is_taken_by_id || is_taken_by_port};
+    bool is_taken_by_host = is_tag && publish_is_name_of_host(p, i->service, label);
+    bool is_taken = is_taken_by_id || is_taken_by_port || is_taken_by_host;
+    const struct served_name rules = {.is_hidden = i->service->is_hidden || is_taken};
     struct publish_membership m = judge(p, i, listed_members(p, i, name, label), rules, is_only_below_all);
     m.is_published = !rules.is_hidden;
     if (is_port)

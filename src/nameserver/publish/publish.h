@@ -188,6 +188,8 @@ struct publish_membership publish_listed(const struct publisher *p, const struct
 /* Describes the instance in the name of one of its tags, or in the service's if `tag` is NULL or has no name. It does
  * not matter whether the name is hidden from DNS, and is_published is not set. */
 struct publish_membership publish_tagged(const struct publisher *p, const struct instance *i, const char *tag);
+/* Returns true if a host has the name of a tag or an ID of the service, which happens only to the service `node`. */
+bool publish_is_name_of_host(const struct publisher *p, const struct service *s, const char *label);
 /* Returns STATED_NAME_OWN, STATED_NAME_SHARED, or NULL if no name of a stated ID has the instance. */
 const char *publish_stated_name(const struct publisher *p, const struct instance *i);
 registry_names_fn publish_has_chosen; /* Its `arg` is the publisher. */

@@ -42,6 +42,7 @@ static const struct api_member instance[] = {
     {"finding_text", "optional string", "The same for people."},
     {"srv_weight", "uint16", "The weight of the instance's SRV records, before they are scaled."},
     {"stated_name", "optional string", "own or shared, if the DNS name of its stated ID has the instance."},
+    {"name_taken", "optional boolean", "True if a host has the name ID.node, so that the instance is all.ID.node."},
     {"records", "map of array of string",
      "The instance's record types in each name, by the labels before the service."},
     {"draining", "boolean", NULL},

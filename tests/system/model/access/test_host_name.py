@@ -5,6 +5,7 @@ import json
 import signal
 import socket
 
+import dns.zone
 import pytest
 
 import hosts
@@ -166,6 +167,22 @@ def test_invited_name_stays_free_after_a_reload_and_a_restart(server, tmp_path):
     assert s.restart().query_records(NAME) == [] and srv_addresses(s) == ["10.6.6.6"]
     admin.cli(s, "deregister", "node", "app1")
     assert s.dns.rcode(NAME) == "NXDOMAIN"
+
+
+@pytest.mark.parametrize("rival", RIVALS[:2], ids=" ".join)
+@pytest.mark.parametrize("is_present", [True, False])
+def test_exports_leave_the_name_to_the_invited_host(server, tmp_path, rival, is_present):
+    s = server()
+    admin = Admin(s, tmp_path)
+    invited = admin.create(s, "host-app1", "write=web")
+    if is_present:
+        claim(s, "web", "10.0.0.1", invited)
+    s.redis(password=admin.create(s, "monitoring", "write=node")).execute_command("REGISTER", "node", rival[0], 9100,
+                                                                                  *rival[1:])
+    zone = dns.zone.from_text(admin.cli(s, "export", "-f", "zone").stdout, origin=s.domain, relativize=False)
+    [srv] = zone.get_rdataset(f"node.{s.domain}.", "SRV")
+    assert [a.address for a in zone.get_rdataset(srv.target, "A")] == [rival[0]]
+    assert [a.address for a in zone.get_rdataset(NAME, "A") or []] == s.query_records(NAME)
 
 
 def test_exporter_at_the_address_of_an_invited_host_keeps_its_records(server, tmp_path):
