@@ -14,6 +14,18 @@
 #include "control/notify/io/module.h"
 #include "daemon/server.h"
 
+/* Releases up to 2.0 stored the section of a service whose name is no longer valid. It must not make the other settings
+ * fail, here or in a backup. */
+static bool is_usable(const struct ini_section *s)
+{
+    struct err e;
+    if (s->section != &service_section || service_name_check(s->name, &e) == 0)
+        return true;
+    log_event(LOG_LEVEL_WARN, "shared_section_ignored", "reason", e.text, "remedy",
+              "apply the shared settings again, which removes the section from the store", NULL);
+    return false;
+}
+
 int shared_text_new(const struct config_schema *schema, const struct registry_setting *setting,
                     struct shared_text **out, struct err *e)
 {
@@ -31,6 +43,7 @@ int shared_text_new(const struct config_schema *schema, const struct registry_se
         shared_text_free(t);
         return rc;
     }
+    ini_keep_sections(t->ini, is_usable);
     *out = t;
     return 0;
 }
@@ -42,9 +55,14 @@ void shared_text_free(struct shared_text *t)
     free(t);
 }
 
+static bool is_access(const struct ini_section *s)
+{
+    return s->section == &access_section;
+}
+
 void shared_text_keep_access(struct shared_text *t)
 {
-    ini_keep_section(t->ini, &access_section);
+    ini_keep_sections(t->ini, is_access);
     t->is_partial = true;
 }
 
@@ -259,15 +277,6 @@ static int check_listeners(const struct config *c, const struct config_listen *a
     return 0;
 }
 
-/* Published settings may name a service that can no longer be registered, but new ones must not. */
-static int check_service_names(const struct config *c, struct err *e)
-{
-    int rc = 0;
-    for (size_t i = 0; i < c->n_services && rc == 0; i++)
-        rc = service_name_check(c->services[i].name, e);
-    return rc;
-}
-
 /* Loads this node's files with the proposed settings, as a reload would, and discards the result. */
 static int try_load(const struct server *s, const struct proposal *p, const struct shared_request *q, struct err *e)
 {
@@ -278,8 +287,6 @@ static int try_load(const struct server *s, const struct proposal *p, const stru
     if (rc != 0)
         return rc;
     rc = modules_check(&s->modules, &next->files, e);
-    if (rc == 0)
-        rc = check_service_names(next->config, e);
     if (rc == 0)
         rc = check_anonymous(s->inputs->config, next->config, q, e);
     if (rc == 0)

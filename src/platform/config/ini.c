@@ -65,20 +65,21 @@ struct ini_section *ini_find_section(const struct ini_file *file, const struct c
     return ini_find_named(file, section, NULL);
 }
 
-void ini_keep_section(struct ini_file *file, const struct config_section *section)
+void ini_keep_sections(struct ini_file *file, bool (*is_kept)(const struct ini_section *s))
 {
-    struct ini_section *kept = ini_find_section(file, section);
-    while (file->first != NULL) {
-        struct ini_section *s = file->first;
-        file->first = s->next;
-        if (s == kept)
+    struct ini_section **link = &file->first;
+    file->last = NULL;
+    while (*link != NULL) {
+        struct ini_section *s = *link;
+        if (is_kept(s)) {
+            file->last = s;
+            link = &s->next;
             continue;
+        }
+        *link = s->next;
         map_remove(&file->index, &s->node);
         section_free(s);
     }
-    kept->next = NULL;
-    file->first = kept;
-    file->last = kept;
 }
 
 /* Returns the index of the row, or -1. */

@@ -56,8 +56,8 @@ struct ini_section *ini_find_named(const struct ini_file *file, const struct con
 /* Finds the section or appends it. `name` is "" for an unnamed one. Returns 0 or ERR_NOMEM. */
 int ini_section_get(struct ini_file *file, const struct config_section *section, const char *name,
                     struct ini_origin origin, struct ini_section **out);
-/* Removes everything but one unnamed section. */
-void ini_keep_section(struct ini_file *file, const struct config_section *section);
+/* Removes the sections for which `is_kept` returns false. */
+void ini_keep_sections(struct ini_file *file, bool (*is_kept)(const struct ini_section *s));
 /* Writes the text between the brackets of the section's heading, such as "dns" or "service web". Returns `out`. */
 const char *ini_heading_text(const struct ini_section *s, char out[ERR_TEXT_MAX]);
 /* Returns "LABEL:LINE" in `out`, or a description of the command line. */

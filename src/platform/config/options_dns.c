@@ -272,8 +272,7 @@ static int service_finish(const struct ini_section *s, struct config *c, struct 
     const struct check_spec *check = service->check;
     service->policy.check = check;
     struct err cause;
-    bool is_shared = s->ini->shared_label != NULL && s->origin.label == s->ini->shared_label;
-    if (!is_shared && service_name_check(s->name, &cause) != 0) /* An earlier release may have stored a shared one. */
+    if (service_name_check(s->name, &cause) != 0) /* The heading's own check lets stored settings be read. */
         return ini_error(s, NULL, e, "%s", cause.text);
     if (check != NULL && check->type == CHECK_SCRIPT && !has_script(c, check->script))
         return ini_error(s, "check", e, "the check refers to [script %s], which is not configured", check->script);
