@@ -76,6 +76,18 @@ static void write_count(const struct reply *service, const char *field, struct b
     buf_printf(out, "%lld %s", (long long)n, field);
 }
 
+/* Returns why DNS has none of the service's names, or NULL. */
+static const char *reason_for_absence(const struct reply *service)
+{
+    if (!service_name_is_in_dns(reply_field_text(service, "name", "")))
+        return "dot in the name";
+    if (reply_field_is_true(service, "hidden"))
+        return "hidden by the zone file";
+    if (reply_field_is_true(service, "withheld"))
+        return "has crashed the server";
+    return NULL;
+}
+
 /* Writes the ISSUES cell of a service: "down" if it has no instances, the counts of instances that are not passing,
  * unresolved or silent, a name that DNS cannot serve, and the regions whose traffic spills over. */
 static void write_issues(const struct reply *service, struct buf *out)
@@ -86,9 +98,10 @@ static void write_issues(const struct reply *service, struct buf *out)
     write_states(service, out);
     write_count(service, "unresolved", out);
     write_count(service, "silent", out);
-    if (!service_name_is_in_dns(reply_field_text(service, "name", ""))) {
+    const char *absence = reason_for_absence(service);
+    if (absence != NULL) {
         separate(out, ", ");
-        buf_puts(out, "not in DNS (dot in the name)");
+        buf_printf(out, "not in DNS (%s)", absence);
     }
     for (size_t i = 0; i < spillover->n; i++) {
         separate(out, ", ");
