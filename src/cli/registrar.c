@@ -81,6 +81,7 @@ static int parse_text(struct registrar *r, const char *text, size_t len, const c
                                            .allows_leases = true,
                                            .rejects_hcl = true,
                                            .allows_overrides = true,
+                                           .allows_stored_names = true,
                                            .is_restore = r->is_restore};
     struct spec_limits server_limits = spec_default_limits;
     server_limits.skips_targets = true;
@@ -132,6 +133,20 @@ static int verify_items(const struct registrar *r)
     return CLI_OK;
 }
 
+/* Drops the instances whose service can no longer be registered. An export or a backup has them if they are stored. */
+static void skip_obsolete_names(struct registrar *r)
+{
+    struct err cause, e;
+    for (struct service_file_item *item = r->file.items; item < r->file.items + r->file.n; item++) {
+        if (service_name_check(item->service, &cause) == 0)
+            continue;
+        err_set(&e, ERR_BADARG, "%s:%u: %s", r->label, item->line, cause.text);
+        report_invalid(r, &(struct invalid_record){"instance", item->service, item->spec->id, e.text});
+        item->line = 0;
+    }
+    service_file_drop_marked(&r->file);
+}
+
 int registrar_parse(struct registrar *r, const char *text, size_t len, const char *address)
 {
     struct buf warnings = {0};
@@ -140,6 +155,7 @@ int registrar_parse(struct registrar *r, const char *text, size_t len, const cha
     buf_fini(&warnings);
     if (status != CLI_OK)
         return status;
+    skip_obsolete_names(r);
     return verify_items(r);
 }
 

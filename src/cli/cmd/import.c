@@ -32,7 +32,7 @@ static void write_result(const struct registrar *r, bool is_dry_run, struct buf 
         json_int(&j, "leased", (int64_t)r->n_leased);
         if (r->file.n_overrides > 0)
             json_int(&j, "overrides", (int64_t)n_overrides);
-        json_int(&j, "refused", (int64_t)(r->n_refused + r->n_undrained));
+        json_int(&j, "refused", (int64_t)(r->n_refused + r->n_invalid + r->n_undrained));
         json_line_end(&j);
         return;
     }

@@ -376,12 +376,13 @@ static int add_consul_ids(struct service_reader *r, struct definition *def)
 
 /* ── top-level forms ── */
 
-static int validate_name(struct decoder *d, const struct json_pos *p, const char *name)
+static int validate_name(struct service_reader *r, const struct json_pos *p, const char *name)
 {
     struct err cause;
-    int rc = service_name_check(name, &cause);
+    int rc =
+        r->options->allows_stored_names ? stored_service_name_check(name, &cause) : service_name_check(name, &cause);
     if (rc != 0)
-        return json_pos_error(&d->text, p, rc, "%s", cause.text);
+        return json_pos_error(&r->decoder.text, p, rc, "%s", cause.text);
     return 0;
 }
 
@@ -407,7 +408,7 @@ static int read_service(struct decoder *d, const struct field_value *v, void *re
         return rc;
     if (def.name.text == NULL)
         return decoder_error(d, &v->pos, "\"name\" is missing from the service definition");
-    rc = validate_name(d, &def.name.pos, def.name.text);
+    rc = validate_name(reader, &def.name.pos, def.name.text);
     if (rc != 0)
         return rc;
     if (def.port.text == NULL)
@@ -464,7 +465,7 @@ static int read_listed_instance(struct service_reader *r, const struct json_pos 
 /* Reads "NAME": [INSTANCE, ...]. */
 static int read_named(struct decoder *d, const struct json_pos *p, struct service_reader *r)
 {
-    int rc = validate_name(d, p, p->key);
+    int rc = validate_name(r, p, p->key);
     if (rc != 0)
         return rc;
     if (!json_is_array(p->value))
@@ -661,7 +662,7 @@ static int read_backup_line(struct service_reader *r, size_t len)
     if (rc == 0)
         rc = read_listed_service(r, &v);
     else
-        rc = backup_skip_invalid(&r->decoder, r->options, "instance", NULL, rc);
+        rc = backup_skip_invalid(&r->decoder, r->options, "a damaged line, with one or more instances", NULL, rc);
     json_source_fini(&r->decoder.text);
     return rc;
 }

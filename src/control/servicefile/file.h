@@ -33,7 +33,7 @@
 
 /* A record of a backup that cannot be restored. The strings are unvalidated, and valid only during the callback. */
 struct invalid_record {
-    const char *kind;   /* "instance", "override" or "token" */
+    const char *kind;   /* "instance", "override", "token", or a description of damage */
     const char *name;   /* of the service, host or token; "" if the record has none */
     const char *id;     /* of the instance, or "" */
     const char *reason; /* begins with the file and the line */
@@ -49,13 +49,14 @@ struct service_file_options {
     const char *author;         /* of the instances that name none; NULL leaves it to the server */
     /* If false, instances are permanent and checks never remove them; `lease` and `remove` only cause warnings. */
     bool allows_leases;
-    bool rejects_hcl;       /* If false, a label that ends in .hcl only causes a warning, and the file is empty. */
-    bool allows_overrides;  /* If false, the overrides of a backup only cause a warning. */
-    bool allows_commands;   /* If false, a check with "args" is an error. */
-    bool states_ids;        /* An "id" also becomes STATED_ID, because the caller will change the ID. */
-    bool is_restore;        /* If false, so do its tokens and shared settings. */
-    bool keeps_parts;       /* for merge.h; if false, a check whose service is not in the file causes a warning */
-    json_t *outside_checks; /* an array of further top-level checks, or NULL; requires warnings to be NULL */
+    bool rejects_hcl;         /* If false, a label that ends in .hcl only causes a warning, and the file is empty. */
+    bool allows_overrides;    /* If false, the overrides of a backup only cause a warning. */
+    bool allows_commands;     /* If false, a check with "args" is an error. */
+    bool states_ids;          /* An "id" also becomes STATED_ID, because the caller will change the ID. */
+    bool allows_stored_names; /* See stored_service_name_check. The caller must skip the names that only it accepts. */
+    bool is_restore;          /* If false, so do its tokens and shared settings. */
+    bool keeps_parts;         /* for merge.h; if false, a check whose service is not in the file causes a warning */
+    json_t *outside_checks;   /* an array of further top-level checks, or NULL; requires warnings to be NULL */
     /* If not NULL, an invalid or repeated record of a backup is passed to this function and skipped. The parser
      * then needs a struct err. */
     void (*on_invalid)(void *arg, const struct invalid_record *record);

@@ -127,7 +127,7 @@ def text(server):
     ('"web", "id": "b", "meta": {%s}' % ", ".join(f'"k{i}": "{"x" * 4000}"' for i in range(100)), "instance web b: "),
     ('"shop..prod", "id": "b"', "skipped instance shop..prod b: "),
     ('"web", "id": "a"', "already defined on line 7"),
-    ('"web", "id": b', "skipped instance: standard input:8: invalid JSON"),
+    ('"web", "id": b', "skipped a damaged line, with one or more instances: standard input:8: invalid JSON"),
 ], ids=["value", "key", "size", "name", "duplicate", "syntax"])
 def test_restore_skips_a_bad_instance(server, text, new, message):
     s = server()

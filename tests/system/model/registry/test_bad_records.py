@@ -15,7 +15,7 @@ from waiting import wait_until
 
 SQLITE = {"store.type": "sqlite"}
 BAD = "shop..prod"
-TOKENS = ["shop-v2.1.0", "shop-v2.2.0", "shop-v2.1", "shop.1.2.3.4", "x" * 59 + ".1.2"]
+TOKENS = ["shop-v2.1.0", "shop-v2.2.0", "shop-v2.1", "shop-v2.1_0", "shop.1.2.3.4", "x" * 59 + ".1.2"]
 
 
 def resolves(s, service):
@@ -61,6 +61,15 @@ def test_name_in_a_file_harms_no_other_file(server, start_agent, tmp_path):
     assert len(s.call("LIST")) == 2
 
 
+def test_import_skips_the_name(server):
+    s = server()
+    services = json.dumps({"services": {BAD: ["10.0.0.9:80"], "web": ["10.0.0.1:80"]}})
+    for options in ["--dry-run"], []:
+        done = s.cli("import", *options, "-", stdin=services, check=False)
+        assert done.returncode == 1 and f"skipped instance {BAD}" in done.stderr
+    assert resolves(s, "web") == ["10.0.0.1"] and len(s.call("LIST")) == 1
+
+
 def test_name_in_the_configuration_is_an_error():
     s = Server(config=f"[service {BAD}]\n")
     with pytest.raises(ServerError, match="rollcalld.conf:1: .* two dots"):
@@ -72,7 +81,7 @@ def assert_contains_the_stored_name(s):
     wait_until(lambda: resolves(s, "web") == ["10.0.0.1"])
     assert ids(s, BAD) == {"a"} and "10.0.0.9" in s.cli("ls", BAD).stdout
     assert s.dns.rcode(s.name("shop", "prod")) == s.dns.rcode(s.name("prod")) == "NXDOMAIN"
-    assert "10.0.0.9" not in s.cli("export", "hosts").stdout
+    assert "10.0.0.9" not in s.cli("export", "-f", "hosts").stdout
     assert s.query(s.name("web"), "A").answer[0].ttl == 7
 
 
@@ -95,6 +104,15 @@ def test_stored_name_loads(server):
     assert_contains_the_stored_name(s)
     s.cli("deregister", BAD, "a")
     assert ids(s.restart(), BAD) == set()
+
+    s.cli("backup", s.path("backup.json"))
+    restored = server()
+    restored.cli("restore", s.path("backup.json"))
+    wait_until(lambda: restored.query(s.name("web"), "A").answer[0].ttl == 7)
+
+    s.cli("config", "apply", "-", stdin=s.cli("config", "show").stdout)
+    n_warnings = s.log().count("shared_section_ignored")
+    assert s.restart().log().count("shared_section_ignored") == n_warnings > 0
 
 
 def test_stored_name_loads_in_a_cluster(cluster):
@@ -163,7 +181,7 @@ def test_own_drain_in_a_cluster(cluster, tmp_path):
 def test_previous_release_loads_the_own_drain(server, previous_release, tmp_path):
     tokens = Tokens(tmp_path)
     s = server(options={**SQLITE, **tokens.options})
-    tokens.cli(s, TOKENS[0], "drain", "--self")
+    tokens.cli(s, TOKENS[0], "drain", "--host", f"{TOKENS[0]}@localhost")  # 1.2 does not know the machine of --self.
     s.use_programs(previous_release)
     assert s.restart().is_running()
 
