@@ -235,8 +235,9 @@ const struct cli_command cli_commands[] = {
         .summary = "register the instances defined in a service file",
         .details =
             "FILE contains JSON service definitions in Consul's format; - means standard input. Nothing is registered\n"
-            "unless the whole file is valid. Instances with a lease expire unless it is renewed; the others are\n"
-            "permanent. Importing an instance that is already registered renews its lease.\n",
+            "unless the whole file is valid, but a service with consecutive dots in its name is only skipped.\n"
+            "Instances with a lease expire unless it is renewed; the others are permanent. Importing an instance that\n"
+            "is already registered renews its lease.\n",
         .example = "web.json",
         .options = import_options,
         .run = cli_cmd_import,
