@@ -364,8 +364,8 @@ static void only_a_lasting_refusal_gives_a_zone_without_static_records(void **st
 static void static_names_and_delegations_hide_registered_names(void **state)
 {
     expect(ZONE, CLI_OK,
-           "> ZONE d 0\n< {'records':'w.d.\\t5\\tIN\\tTXT\\tx\\nt.w.d.\\t5\\tIN\\tNS\\tns.\\n"
-           "peers.w.d.\\t5\\tIN\\tDNAME\\tx.\\n-w.-t.d.\\t5\\tIN\\tTXT\\tx\\n_udp.d.\\t5\\tIN\\tDNAME\\tx.\\n'}\n"
+           "> ZONE d 0\n< {'records':'w.d.\\t5\\tIN\\tCNAME\\tx.\\nt.w.d.\\t5\\tIN\\tNS\\tns.\\n"
+           "peers.w.d.\\t5\\tIN\\tDNAME\\tx.\\n-w.-t.d.\\t5\\tIN\\tCNAME\\tx.\\n_udp.d.\\t5\\tIN\\tDNAME\\tx.\\n'}\n"
            "> LIST\n< [{'name':'w'}]\n> LIST w...\n< [" INSTANCE "]\n..._udp.d.\t5\tIN\tDNAME\tx.\n"
            "all.w\tIN\tA\t10.0.0.5\nall.w\tIN\tSRV\t0 1 80 a.w\n_w._tcp\tIN\tSRV\t0 1 80 a.w\n"
            "a.w\tIN\tA\t10.0.0.5\na.w\tIN\tSRV\t0 1 80 a.w\na.w\tIN\tTXT\t\"\"\n");
