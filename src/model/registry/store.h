@@ -240,9 +240,10 @@ struct store_update {
     bool is_read_only;              /* For UPDATE_FAILED: the store accepts no writes until an operator intervenes. */
 };
 
-#define STORE_READ_ONLY_MESSAGE   "the store is read-only, so nothing has changed; `rollcall status store` shows why"
-#define STORE_UNCONFIRMED         "the store did not confirm the write" /* The client looks for these words. */
-#define STORE_UNCONFIRMED_MESSAGE "the outcome is unknown: " STORE_UNCONFIRMED ", which may yet take effect; try again"
+#define STORE_READ_ONLY_MESSAGE "the store is read-only, so nothing has changed; `rollcall status store` shows why"
+#define STORE_UNCONFIRMED       "the store did not confirm the write" /* The client looks for these words. */
+#define STORE_UNCONFIRMED_MESSAGE                                                                                      \
+    "the outcome is unknown: " STORE_UNCONFIRMED ", which may have been applied or may be applied later; try again"
 
 struct store_status {
     uint64_t registry_id;      /* ID of the stored registry, which changes if it is recreated; 0 if unknown. */
