@@ -61,6 +61,7 @@ libregistry_a_SOURCES = \
 	src/model/registry/override/apply.c \
 	src/model/registry/override/apply.h \
 	src/model/registry/override/format.c \
+	src/model/registry/override/handler.c \
 	src/model/registry/override/host.c \
 	src/model/registry/override/override.h \
 	src/model/registry/override/request.c \
@@ -97,6 +98,7 @@ libregistry_a_SOURCES = \
 	src/model/registry/stored_evidence.c \
 	src/model/registry/stored_evidence.h \
 	src/model/registry/token/format.c \
+	src/model/registry/token/lookup.c \
 	src/model/registry/token/request.c \
 	src/model/registry/token/request.h \
 	src/model/registry/token/token.h \

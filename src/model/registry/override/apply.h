@@ -8,9 +8,12 @@
 
 /* ── request.c ── */
 
-extern const struct setting_handler override_handler;
 /* Handles EVENT_OVERRIDE. */
 int override_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
+
+/* ── handler.c ── */
+
+extern const struct setting_handler override_handler;
 
 /* ── apply.c ── */
 

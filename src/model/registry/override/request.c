@@ -8,72 +8,7 @@
 #include "base/text/cstr.h"
 #include "model/registry/emit.h"
 #include "model/registry/host.h"
-#include "model/registry/write/commit.h"
-
-/* ── the handler for SETTING_OVERRIDE ── */
-
-/* Returns the setting to store: the requested override, with the current weight, priority and reason where it has none.
- * The caller frees it. Returns NULL if out of memory. */
-static struct registry_setting *merge(const struct registry_setting *requested, const union setting_value *current)
-{
-    const struct override *old = &current->override;
-    struct override o;
-    int rc = override_decode(requested, &o, NULL);
-    must(rc == 0);
-    if (!o.has_weight) {
-        o.has_weight = old->has_weight;
-        o.weight = old->weight;
-    }
-    if (!o.has_priority) {
-        o.has_priority = old->has_priority;
-        o.priority = old->priority;
-    }
-    if (old->machine == 0) /* It may be an operator's drain, which no new machine must end. */
-        o.machine = 0;
-    if (!o.has_reason) {
-        o.has_reason = old->has_reason;
-        strcpy(o.reason, old->reason);
-    }
-    struct override_encoding buffers;
-    struct registry_setting merged = override_encode(&o, &buffers);
-    return setting_copy(&merged);
-}
-
-/* Called when an override has been stored or deleted. Marks its target for overrides_apply. */
-static void changed(struct registry *r, const union setting_value *value)
-{
-    override_mark_target(r, &value->override);
-}
-
-static bool has_instance_on(const struct service_entry *s, const struct override_host *host)
-{
-    LIST_FOR_EACH (const struct instance, i, &s->pub.ordered, link)
-        if (override_host_has(host, i))
-            return true;
-    return false;
-}
-
-/* For a host drain, returns the seconds until DNS caches have dropped the records of every service that has an instance
- * on the host. Returns 0 for any other override. */
-static uint32_t safe_s(const struct registry *r, const union setting_value *value, uint64_t now_ms)
-{
-    if (value->override.target != OVERRIDE_HOST)
-        return 0;
-    struct override_host host;
-    int rc = override_host_parse(value->override.host, &host, NULL);
-    must(rc == 0);
-    uint32_t longest_s = 0;
-    LIST_FOR_EACH (const struct service_entry, s, &r->order, link) {
-        uint32_t service_s = service_safe_s(s, now_ms);
-        if (service_s > longest_s && has_instance_on(s, &host))
-            longest_s = service_s;
-    }
-    return longest_s;
-}
-
-const struct setting_handler override_handler = {.merge = merge, .changed = changed, .safe_s = safe_s};
-
-/* ── requests ── */
+#include "model/registry/quota/enforce.h"
 
 /* Returns ERR_NOLEASE unless the target exists, which catches a mistyped name. Any host can be drained in advance. */
 static int check_target(const struct registry *r, const struct event *ev, const struct override *o, struct err *e)

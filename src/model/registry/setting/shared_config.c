@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/minmax.h"
-#include "model/registry/setting/write.h"
+#include "model/registry/private.h"
 
 #define DIGITS_MAX 18 /* fits the signed integers of RESP */
 
@@ -45,16 +45,4 @@ const struct registry_setting *registry_shared_config(const struct registry *r, 
         return NULL;
     *version = e->value.config;
     return e->stored;
-}
-
-/* ── the handler for SETTING_CONFIG ── */
-
-const struct setting_handler shared_config_handler = {
-    .conflict = "another client has just changed the shared settings; try again"};
-
-int shared_config_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
-{
-    const struct registry_setting setting = {
-        .kind = SETTING_CONFIG, .key = SHARED_CONFIG_KEY, .value = ev->u.config.text, .len = ev->u.config.len};
-    return setting_submit(r, ev, &setting, now_ms, out);
 }

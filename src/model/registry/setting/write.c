@@ -24,11 +24,15 @@
 #include "model/registry/cluster/proxy.h"
 #include "model/registry/emit.h"
 #include "model/registry/override/apply.h"
-#include "model/registry/token/request.h"
 
 #define CONFLICTS_MAX 5
 #define WAIT_MS       5000 /* In a cluster, maximum queueing time. By then the client has probably timed out. */
 
+static const struct setting_handler shared_config_handler = {
+    .conflict = "another client has just changed the shared settings; try again"};
+static const struct setting_handler token_handler = {
+    .conflict = "another client has just changed this token; try again",
+};
 static const struct setting_handler opaque_handler = {.merge = NULL};
 static const struct setting_handler *const handlers[N_SETTING_KINDS] = {[SETTING_OVERRIDE] = &override_handler,
                                                                         [SETTING_CONFIG] = &shared_config_handler,
@@ -263,6 +267,13 @@ int setting_submit(struct registry *r, const struct event *ev, const struct regi
     if (ev->actor != NULL)
         w->actor = *ev->actor;
     return start_if_oldest(r, w, now_ms, out);
+}
+
+int shared_config_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out)
+{
+    const struct registry_setting setting = {
+        .kind = SETTING_CONFIG, .key = SHARED_CONFIG_KEY, .value = ev->u.config.text, .len = ev->u.config.len};
+    return setting_submit(r, ev, &setting, now_ms, out);
 }
 
 /* ── applying committed values ── */

@@ -17,7 +17,6 @@ struct setting_handler {
     uint32_t (*safe_s)(const struct registry *r, const union setting_value *value, uint64_t now_ms);
 };
 
-extern const struct setting_handler shared_config_handler;
 /* Handles EVENT_CONFIG. */
 int shared_config_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 

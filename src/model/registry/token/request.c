@@ -8,25 +8,6 @@
 #include "base/text/cstr.h"
 #include "model/registry/emit.h"
 
-const struct setting_handler token_handler = {.conflict = "another client has just changed this token; try again"};
-
-const struct stored_token *registry_next_token(const struct registry *r, uint64_t *cursor)
-{
-    const struct setting_entry *e;
-    while ((e = setting_entry_next(&r->settings, cursor)) != NULL)
-        if (e->kind == SETTING_TOKEN)
-            return &e->value.token;
-    return NULL;
-}
-
-const struct stored_token *registry_token(const struct registry *r, const char *name)
-{
-    const struct setting_entry *e = setting_entry_find(&r->settings, SETTING_TOKEN, name);
-    if (e == NULL || e->stored == NULL)
-        return NULL;
-    return &e->value.token;
-}
-
 /* Returns ERR_BADARG if the secret has been revoked or replaced, or belongs to another name. */
 static int check_secret_is_unused(const struct registry *r, const struct token_request *q, struct err *e)
 {

@@ -4,7 +4,6 @@
 
 #include "model/registry/setting/write.h"
 
-extern const struct setting_handler token_handler;
 /* Handles EVENT_TOKEN. */
 int token_event(struct registry *r, const struct event *ev, uint64_t now_ms, struct effects *out) MUST_CHECK;
 

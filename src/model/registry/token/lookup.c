@@ -1,0 +1,21 @@
+/* Finds stored tokens among the settings. */
+#include "model/registry/token/token.h"
+
+#include "model/registry/private.h"
+
+const struct stored_token *registry_next_token(const struct registry *r, uint64_t *cursor)
+{
+    const struct setting_entry *e;
+    while ((e = setting_entry_next(&r->settings, cursor)) != NULL)
+        if (e->kind == SETTING_TOKEN)
+            return &e->value.token;
+    return NULL;
+}
+
+const struct stored_token *registry_token(const struct registry *r, const char *name)
+{
+    const struct setting_entry *e = setting_entry_find(&r->settings, SETTING_TOKEN, name);
+    if (e == NULL || e->stored == NULL)
+        return NULL;
+    return &e->value.token;
+}
