@@ -40,6 +40,7 @@ libregistry_a_SOURCES = \
 	src/model/registry/host.h \
 	src/model/registry/host_name.c \
 	src/model/registry/host_name.h \
+	src/model/registry/instance.c \
 	src/model/registry/instance.h \
 	src/model/registry/kv.c \
 	src/model/registry/kv.h \
@@ -63,6 +64,7 @@ libregistry_a_SOURCES = \
 	src/model/registry/override/format.c \
 	src/model/registry/override/handler.c \
 	src/model/registry/override/host.c \
+	src/model/registry/override/lookup.c \
 	src/model/registry/override/override.h \
 	src/model/registry/override/request.c \
 	src/model/registry/policy.c \
@@ -80,6 +82,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/registry.h \
 	src/model/registry/resolved.c \
 	src/model/registry/resolved.h \
+	src/model/registry/resolved_table.c \
+	src/model/registry/resolved_table.h \
 	src/model/registry/restore.c \
 	src/model/registry/save.c \
 	src/model/registry/served.c \

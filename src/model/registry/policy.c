@@ -20,9 +20,6 @@
 #include "model/registry/names.h"
 #include "model/registry/private.h"
 
-const char *const answer_mode_names[] = {
-    [ANSWER_AUTO] = "auto", [ANSWER_ALL] = "all", [ANSWER_ONE] = "one", [ANSWER_BALANCED] = "balanced", NULL};
-
 /* ── a service's default check, stored in a reference-counted block ── */
 
 int check_block_new(const struct check_spec *spec, struct instance_spec **out)

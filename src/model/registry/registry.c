@@ -17,6 +17,7 @@
 #include "model/registry/policy.h"
 #include "model/registry/private.h"
 #include "model/registry/resolved.h"
+#include "model/registry/resolved_table.h"
 #include "model/registry/setting/write.h"
 #include "model/registry/token/request.h"
 #include "model/registry/write/op.h"
@@ -173,15 +174,6 @@ uint64_t registry_revision(const struct registry *r)
 void registry_counts(const struct registry *r, struct registry_counts *out)
 {
     *out = r->counts;
-}
-
-const char *const instance_state_names[] = {"none",     "starting",    "passing", "warning", "critical",
-                                            "draining", "maintenance", "held",    "lost",    NULL};
-
-const char *instance_state_name(enum instance_state s)
-{
-    must(s <= STATE_LOST);
-    return instance_state_names[s];
 }
 
 const char *change_kind_name(enum change_kind k)

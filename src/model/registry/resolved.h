@@ -10,7 +10,5 @@ int resolved_event(struct registry *r, const struct event *ev, struct effects *o
 /* Discards the resolved addresses if the entry's host name differs from that in `before`. Either spec may be NULL. An
  * instance with a new host name is not served until that is resolved. */
 void resolved_spec_changed(struct registry *r, struct entry *e, const struct instance_spec *before);
-/* Frees all resolved addresses at shutdown. */
-void resolved_free(struct registry *r);
 
 #endif

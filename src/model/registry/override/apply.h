@@ -25,6 +25,15 @@ int override_refresh(struct registry *r, struct entry *e, const struct actor *ac
 /* Marks the target of an override that has been changed or deleted, for the next overrides_apply. */
 void override_mark_target(struct registry *r, const struct override *o);
 
+/* ── lookup.c ── */
+
+/* Returns the committed override of a target, or NULL. The names are as for override_key. */
+const struct override *override_find(const struct registry *r, enum override_target target, const char *name,
+                                     const char *id);
+const struct override *override_find_for_instance(const struct instance *i); /* Its own override, or NULL. */
+/* Returns a drain of the host on which the instance runs, or NULL. */
+const struct override *override_find_drain(const struct instance *i);
+
 /* ── host.c ── */
 
 /* Returns the addresses of an instance's host name, or NULL if there are none or they may belong to several hosts. */

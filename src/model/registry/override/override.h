@@ -86,12 +86,15 @@ struct override_host {
 int override_host_parse(const char *text, struct override_host *out, struct err *e) MUST_CHECK; /* 0 or ERR_BADARG */
 bool override_host_has(const struct override_host *h, const struct instance *i); /* Does `i` run on the host? */
 
-/* ── apply.c ── */
+/* ── lookup.c ── */
 
 /* Iterates over the overrides like registry_next_setting. The result is valid until the next step. */
 const struct override *registry_next_override(const struct registry *r, uint64_t *cursor);
 /* Returns the override of a service's answer mode, or NULL. The service need not exist. */
 const struct override *registry_service_override(const struct registry *r, const char *service);
+
+/* ── apply.c ── */
+
 /* Returns whether the host `own`, a TOKEN@HOST, has been drained by a machine other than `machine`, which is gone. */
 bool registry_drain_is_inherited(const struct registry *r, const char *own, uint64_t machine);
 /* Returns whether `own` has a client that is not silent, and is known to run on a machine other than `machine`. */
