@@ -18,7 +18,7 @@
 #include "base/minmax.h"
 #include "control/core/io/log.h"
 #include "control/core/io/probes.h"
-#include "model/registry/cluster/host.h"
+#include "model/registry/registry.h"
 #include "nameserver/forward/io/module.h"
 #include "nameserver/forward/options.h"
 #include "nameserver/hostnames/io/cares.h"

@@ -24,7 +24,7 @@
 #include "platform/config/digest.h"
 #include "platform/etcd/io/open.h"
 #include "nameserver/publish/publish.h"
-#include "model/registry/cluster/host.h"
+#include "model/registry/registry.h"
 #include "control/store/options.h"
 #include "platform/sys/random.h"
 #include "platform/sys/sd_notify.h"

@@ -35,6 +35,8 @@ libregistry_a_SOURCES = \
 	src/model/registry/health/reason.c \
 	src/model/registry/health/results.c \
 	src/model/registry/health/results.h \
+	src/model/registry/health/tag_contest.c \
+	src/model/registry/health/tag_contest.h \
 	src/model/registry/health/verdict.c \
 	src/model/registry/health/verdict.h \
 	src/model/registry/host.h \
@@ -54,6 +56,7 @@ libregistry_a_SOURCES = \
 	src/model/registry/lease/overdue.h \
 	src/model/registry/lease/silent.c \
 	src/model/registry/lease/silent.h \
+	src/model/registry/lease/slack.h \
 	src/model/registry/lease/timer.c \
 	src/model/registry/lease/timer.h \
 	src/model/registry/metrics.c \

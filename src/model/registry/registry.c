@@ -7,10 +7,13 @@
 
 #include "base/array.h"
 #include "base/must.h"
+#include "model/registry/cluster/host.h"
 #include "model/registry/cluster/proxy.h"
 #include "model/registry/cluster/replica.h"
 #include "model/registry/entry.h"
-#include "model/registry/lease/silent.h"
+#include "model/registry/health/check_tags.h"
+#include "model/registry/health/results.h"
+#include "model/registry/lease/timer.h"
 #include "model/registry/names.h"
 #include "model/registry/override/apply.h"
 #include "model/registry/override/override.h"
@@ -155,6 +158,29 @@ int registry_step(struct registry *r, const struct event *ev, uint64_t now_ms, s
     if (has_changed_setting && !r->has_gap) /* The core retries after ERR_NOMEM. */
         (void)overrides_apply(r, out->items[first].u.setting.actor, out);
     return rc;
+}
+
+/* ── inputs that can make a write due for any instance ── */
+
+void registry_set_host(struct registry *r, const char *node, const struct buf *addresses, uint64_t now_ms)
+{
+    r->node = node;
+    r->addresses = addresses;
+    for (struct service *s = registry_each(r, NULL); s != NULL; s = registry_each(r, s)) {
+        LIST_FOR_EACH (struct instance, i, &s->ordered, link)
+            if (i->remote_owner == NULL && spec_needs_own_address(i->spec))
+                entry_arm(r, entry_of(i), now_ms);
+    }
+}
+
+void registry_set_tag_lender(struct registry *r, registry_lend_fn *fn, void *arg, uint64_t now_ms)
+{
+    r->lend = fn;
+    r->lend_arg = arg;
+    for (struct service *s = registry_each(r, NULL); s != NULL; s = registry_each(r, s))
+        LIST_FOR_EACH (struct instance, i, &s->ordered, link)
+            if (i->remote_owner == NULL && check_tags_are_outdated(entry_of(i), now_ms))
+                entry_arm(r, entry_of(i), now_ms);
 }
 
 /* ── accessors ── */

@@ -164,6 +164,10 @@ void registry_set_rights(struct registry *r, registry_may_write_fn *fn, void *ar
 typedef void registry_lend_fn(void *arg, const struct instance *i, const struct instance_spec *spec,
                               char tags[CHECK_TAGS_SIZE]);
 void registry_set_tag_lender(struct registry *r, registry_lend_fn *fn, void *arg, uint64_t now_ms);
+
+/* Sets the name of this node and the list of its addresses, and makes the resulting state changes due. Borrows both;
+ * call it again when the list changes. NULL or an empty list means that they are unknown. Visits every instance. */
+void registry_set_host(struct registry *r, const char *node, const struct buf *addresses, uint64_t now_ms);
 /* Sets a function that returns whether a name of one of the instance's tags or ports chooses it. The
  * registry itself counts only for the name of each service. */
 typedef bool registry_names_fn(const void *arg, const struct instance *i);

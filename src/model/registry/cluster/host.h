@@ -11,9 +11,8 @@
 /* Returns whether `addresses`, a list such as ",10.0.0.5,::1,", contains the address of the spec. */
 bool address_list_has(const struct buf *addresses, const struct instance_spec *d);
 
-/* Sets the name of this node and the list of its addresses, and makes the resulting state changes due. Borrows both;
- * call it again when the list changes. NULL or an empty list means that they are unknown. Visits every instance. */
-void registry_set_host(struct registry *r, const char *node, const struct buf *addresses, uint64_t now_ms);
+/* Returns whether the spec is host-bound and has OWN_ADDRESS. */
+bool spec_needs_own_address(const struct instance_spec *d);
 
 /* Returns whether `d`, the current or the next spec of the instance, binds it to this node at an address that the node
  * has lost. */

@@ -15,6 +15,8 @@ struct tag_tally {
 void check_tags_tally(struct tag_tally *tally, const struct instance *i, size_t k, const struct check_state *c);
 /* Returns the tally of all its checks in their current states. */
 struct tag_tally check_tags_tally_all(const struct instance *i);
+/* Returns the index of the instance's check for the tag, or -1 if it has only borrowed that. */
+int check_tags_find_check(const struct instance *i, const char *tag);
 /* Appends the tags that the entry borrows if it has `spec`; see registry_set_tag_lender. */
 void check_tags_add_borrowed(const struct entry *e, const struct instance_spec *spec, char tags[CHECK_TAGS_SIZE]);
 /* Returns whether the instance keeps the tag of its check `k` through a result that says nothing about its role. It
@@ -29,9 +31,6 @@ bool check_tags_are_outdated(const struct entry *e, uint64_t now_ms);
  * op->spec to a copy of its spec with them. Does nothing if they are not outdated, or if it is static and this step has
  * already replaced a spec. Returns 0 or ERR_NOMEM. */
 int check_tags_prepare(struct registry *r, struct op *op, const struct tag_tally *tally, uint64_t now_ms) MUST_CHECK;
-/* Replaces the entry's spec with one that differs only in its check tags. The next step releases the old spec, and the
- * current step must not have replaced another. Other holders of a gained tag lose it unless they confirm it. */
-void check_tags_install(struct registry *r, struct entry *e, struct instance_spec *spec, uint64_t now_ms);
 /* Sets each check with a `tag=` option to passing if its tag is in the comma-separated `tags`, and otherwise to
  * CHECK_NONE. A check whose status the registration states is skipped. Accepts NULL for `checks`. */
 void check_tags_restore(struct instance_checks *checks, const char *tags);

@@ -92,6 +92,13 @@ void checks_restore(struct instance_checks *checks, struct verdict v)
             check_restore(&checks->states[k], stored_outcome(v.evidence, k), v.finding == FINDING_UNSTEADY);
 }
 
+void silent_note_reply(struct instance *i, uint64_t now_ms)
+{
+    i->checks->is_suspected = false;
+    if (i->is_silent && i->checks->replied_ms == 0)
+        i->checks->replied_ms = now_ms;
+}
+
 enum check_outcome instance_check_outcome(const struct instance *i, size_t k)
 {
     if (k >= instance_n_checks(i))

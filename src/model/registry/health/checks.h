@@ -27,6 +27,8 @@ struct instance_spec *check_source_for(const struct entry *e, struct instance_sp
 /* Makes the checks continue from the evidence of a complete verdict. It skips a port probe, and the checks whose status
  * the registration states. Accepts NULL. */
 void checks_restore(struct instance_checks *checks, struct verdict v);
+/* Notes that the instance's address has replied to a probe, in whatever way. */
+void silent_note_reply(struct instance *i, uint64_t now_ms);
 
 uint64_t checks_due_ms(const struct entry *e);          /* Earliest expiry of a TTL check, or UINT64_MAX. */
 void remove_postpone(struct entry *e, uint64_t now_ms); /* `remove=` counts only failures that no name serves. */

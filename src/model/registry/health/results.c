@@ -1,4 +1,4 @@
-/* Applies probe results, REPORT commands and the expiry of TTL checks to the state of an instance's checks.
+/* Applies probe results, suspicions, REPORT commands and the expiry of TTL checks to the state of an instance's checks.
  *
  * A result is dropped if the instance was removed or its checks were replaced, which the epoch detects. The state of
  * the instance follows when it is next reconciled, which waits for any pending write. */
@@ -10,7 +10,8 @@
 #include "base/text/cstr.h"
 #include "model/registry/entry.h"
 #include "model/registry/health/check_tags.h"
-#include "model/registry/lease/silent.h"
+#include "model/registry/health/checks.h"
+#include "model/registry/lease/timer.h"
 #include "model/registry/write/op.h"
 
 /* ── probes ── */
@@ -276,4 +277,13 @@ int report_apply_with_tags(struct registry *r, struct op *op, uint64_t now_ms)
         op->spec = NULL;
     }
     return rc;
+}
+
+void suspicion_event(struct registry *r, const struct event *ev, uint64_t now_ms)
+{
+    struct instance *i = registry_find(r, ev->service, ev->id);
+    if (i == NULL || i->remote_owner != NULL || i->checks == NULL)
+        return;
+    i->checks->is_suspected = ev->u.is_suspected;
+    entry_arm(r, entry_of(i), now_ms);
 }

@@ -23,5 +23,7 @@ int report_apply(const struct op *op, uint64_t now_ms) MUST_CHECK;
 /* Applies a REPORT to the TTL checks that it selects. If that changes the tags that passing checks grant, it sets
  * op->spec to a spec with the new tags, for the caller to write. Returns 0, or ERR_NOMEM without changes. */
 int report_apply_with_tags(struct registry *r, struct op *op, uint64_t now_ms) MUST_CHECK;
+/* Applies an EVENT_SUSPICION. The entry's timer then writes the new grade. */
+void suspicion_event(struct registry *r, const struct event *ev, uint64_t now_ms);
 
 #endif

@@ -7,21 +7,13 @@
 #include "model/registry/emit.h"
 #include "model/registry/entry.h"
 #include "model/registry/lease/overdue.h"
+#include "model/registry/lease/slack.h"
 #include "model/registry/lease/timer.h"
 #include "model/registry/private.h"
-
-#define DRIFT_DIVISOR 1000 /* The clock rates of two nodes are assumed to differ by less than 1/1000. */
 
 void registry_set_lease_slack(struct registry *r, uint32_t slack_ms)
 {
     r->options.lease_slack_ms = slack_ms;
-}
-
-uint64_t lease_slack(const struct registry *r, const struct entry *e)
-{
-    if (!r->options.is_shared)
-        return 0;
-    return r->options.lease_slack_ms + e->pub.spec->lease_ms / DRIFT_DIVISOR;
 }
 
 uint64_t lease_end(const struct registry *r, const struct entry *e, uint64_t now_ms)

@@ -7,17 +7,9 @@
 
 /* Returns the deadline of a lease that starts now, which is UINT64_MAX for a permanent instance. */
 uint64_t lease_end(const struct registry *r, const struct entry *e, uint64_t now_ms);
-/* Returns the milliseconds for which a lease outlasts its acknowledged deadline, to allow for delays and clock drift
- * between nodes (rule 4 of docs/design/lease-protocol.md). It is 0 for a standalone server. */
-uint64_t lease_slack(const struct registry *r, const struct entry *e);
 /* Restarts the lease and any RENEW_TIMEOUT, and appends EFFECT_LEASE if the deadline has moved. Does not write to
  * the store. */
 void lease_renew(struct registry *r, struct entry *e, uint64_t now_ms, struct effects *out);
-/* Returns how much of a lease or of a TTL check's duration is guaranteed to remain when a pause of this node ends. */
-static inline uint64_t remainder_after_pause_ms(uint64_t duration_ms)
-{
-    return duration_ms / 2;
-}
 /* Makes up for this node's last pause, in which it rejected all renewals. From the end of the pause, a locally owned
  * instance gets at least half of its lease, a full RENEW_TIMEOUT and, unless it is critical, half of each TTL check's
  * duration. Appends EFFECT_LEASE if the deadline has moved. */

@@ -9,7 +9,7 @@
 
 #include "base/clock.h"
 #include "model/registry/entry.h"
-#include "model/registry/lease/silent.h"
+#include "model/registry/health/checks.h"
 
 uint32_t renew_timeout_ms(const struct instance_spec *d)
 {

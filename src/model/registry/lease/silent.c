@@ -8,9 +8,8 @@
 #include "base/minmax.h"
 #include "model/registry/emit.h"
 #include "model/registry/lease/holder.h"
-#include "model/registry/lease/lease.h"
 #include "model/registry/lease/overdue.h"
-#include "model/registry/lease/timer.h"
+#include "model/registry/lease/slack.h"
 
 #define SILENT_PERCENT 90    /* Of the lease, which leaves time to grade the instance before that ends. */
 #define EXTENSION_MS   10000 /* A revoked token is noticed within this time. */
@@ -110,15 +109,6 @@ uint64_t silent_limit_ms(const struct instance *i)
     return unrenewed_at_ms(i, i->checks->renewed_ms, i->spec->lease_ms, SILENT_PERCENT);
 }
 
-void suspicion_event(struct registry *r, const struct event *ev, uint64_t now_ms)
-{
-    struct instance *i = registry_find(r, ev->service, ev->id);
-    if (i == NULL || i->remote_owner != NULL || i->checks == NULL)
-        return;
-    i->checks->is_suspected = ev->u.is_suspected;
-    entry_arm(r, entry_of(i), now_ms);
-}
-
 static bool is_suspected(const struct instance *i)
 {
     return i->checks != NULL && i->checks->is_suspected;
@@ -138,13 +128,6 @@ bool instance_has_only_standbys(const struct instance *i)
         has_standby = true;
     }
     return has_standby;
-}
-
-void silent_note_reply(struct instance *i, uint64_t now_ms)
-{
-    i->checks->is_suspected = false;
-    if (i->is_silent && i->checks->replied_ms == 0)
-        i->checks->replied_ms = now_ms;
 }
 
 static bool is_unanswered(const struct instance *i)

@@ -16,10 +16,6 @@ uint64_t silent_renewed_ms(const struct entry *e);
 
 /* Returns when a client that is stored as silent counts as such even without RENEW_TIMEOUT, or else UINT64_MAX. */
 uint64_t silent_limit_ms(const struct instance *i);
-/* Applies an EVENT_SUSPICION. The entry's timer then writes the new grade. */
-void suspicion_event(struct registry *r, const struct event *ev, uint64_t now_ms);
-/* Notes that the instance's address has replied to a probe, in whatever way. */
-void silent_note_reply(struct instance *i, uint64_t now_ms);
 /* Sets ev->is_suspected, ev->is_silent and the members that depend on it. Call it after adding the checks. */
 void silent_add_evidence(const struct instance *i, uint64_t now_ms, struct evidence *ev);
 /* Counts the lease of a silent instance as renewed if a name has it, or if a blind server cannot judge it. Call it

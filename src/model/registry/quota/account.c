@@ -15,7 +15,8 @@ void accounts_init(struct accounts *all, uint64_t key)
 
 void accounts_fini(struct accounts *all)
 {
-    storage_free_names(all);
+    MAP_FOR_EACH_SAFE (struct charged_name, name, &all->names, node)
+        free(name);
     MAP_FOR_EACH_SAFE (struct account, a, &all->by_token, node)
         free(a);
     map_fini(&all->names);

@@ -31,6 +31,12 @@ struct account {
     char token[];
 };
 
+/* A name for which an account is charged. The keyed hash stands for the token, the service and the name. */
+struct charged_name {
+    struct map_node node;
+    uint32_t n_uses;
+};
+
 struct accounts {
     struct map by_token; /* An account lasts as long as the registry. Only operators choose token names. */
     struct list order;
@@ -72,7 +78,5 @@ void storage_release(struct accounts *all, const char *service, const struct ins
 uint64_t storage_of_record(const struct instance_spec *spec);
 /* Returns whether storage_of_record exceeds `limit`, without reading much more of the spec than that. */
 bool storage_record_exceeds(const struct instance_spec *spec, uint64_t limit);
-/* Frees the entries of all->names. */
-void storage_free_names(struct accounts *all);
 
 #endif

@@ -25,12 +25,6 @@ enum {
 
 enum name_kind { NAME_OF_SERVICE, NAME_OF_TAG, NAME_OF_TCP_PORT, NAME_OF_UDP_PORT };
 
-/* A name for which an account is charged. The keyed hash stands for the token, the service and the name. */
-struct charged_name {
-    struct map_node node;
-    uint32_t n_uses;
-};
-
 /* ── instances ── */
 
 /* Returns the charge for the metadata that holds the status and the output of check `k`, if that is external. These
@@ -190,12 +184,6 @@ uint64_t storage_of_new_names(const struct accounts *all, const struct account *
         if (find_name(all, w.hash) == NULL)
             bytes += w.bytes;
     return bytes;
-}
-
-void storage_free_names(struct accounts *all)
-{
-    MAP_FOR_EACH_SAFE (struct charged_name, name, &all->names, node)
-        free(name);
 }
 
 /* ── charging ── */
