@@ -6,6 +6,7 @@ tree_tests = \
 	tests/tree/headers \
 	tests/tree/layers \
 	tests/tree/layers_can_fail \
+	tests/tree/registry_order \
 	$(lint_tests)
 dist_check_SCRIPTS += $(tree_tests) tests/variants/hardening tests/variants/reduced_build
 TESTS += tests/variants/hardening
