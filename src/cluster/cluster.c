@@ -140,9 +140,9 @@ bool cluster_resign(struct cluster *c, etcd_txn_done *done, void *arg)
     return leader_resign(c->membership, done, arg);
 }
 
-void cluster_reclaim_name(struct cluster *c, uint64_t wall_us)
+void cluster_retake_name(struct cluster *c, uint64_t wall_us)
 {
-    session_reclaim_name(c->membership, wall_us);
+    session_retake_name(c->membership, wall_us);
 }
 
 int cluster_forget(struct cluster *c, const char *node, struct err *e)

@@ -133,9 +133,9 @@ const char *cluster_incumbent(const struct cluster *c);
 /* Returns the name of a node whose release is too old for this process to join the cluster, or NULL. The process has
  * then written nothing, and must exit. */
 const char *cluster_unsupported_node(const struct cluster *c);
-/* Reclaims the node name after another process that had taken it has exited. Must be called before cluster_begin learns
- * of that process. */
-void cluster_reclaim_name(struct cluster *c, uint64_t wall_us);
+/* Takes the node name back after another process that had taken it has exited. Must be called before cluster_begin
+ * learns of that process. */
+void cluster_retake_name(struct cluster *c, uint64_t wall_us);
 /* Pauses the store and begins to revoke the session, so that other nodes adopt this node's instances immediately. A
  * later cluster_begin calls `done`, when etcd has responded or after one second. */
 void cluster_leave(struct cluster *c, void (*done)(void *arg), void *arg);

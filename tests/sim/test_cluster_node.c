@@ -269,7 +269,7 @@ static void run_resign(void)
 
 static void run_reclaim(void)
 {
-    cluster_reclaim_name(node.cluster, (LONE_WALL_MS + node.trace.now_ms) * 1000);
+    cluster_retake_name(node.cluster, (LONE_WALL_MS + node.trace.now_ms) * 1000);
 }
 
 /* ── status ── */

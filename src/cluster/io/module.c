@@ -474,7 +474,7 @@ static void on_event(void *self, enum module_event event)
     } else if (event == MODULE_ADDRESSES_CHANGED) {
         read_own_addresses(n);
     } else if (event == MODULE_RETAKE) { /* An upgrade has failed, so this process continues. */
-        cluster_reclaim_name(n->cluster, loop_time_host_us(n->time));
+        cluster_retake_name(n->cluster, loop_time_host_us(n->time));
     } else if (event == MODULE_FINISH) { /* An upgrade has succeeded, so the new process serves. */
         n->is_leaving = cluster_resign(n->cluster, on_resigned, n);
     } else if (event == MODULE_LEAVE) { /* The process exits, and none replaces it. */

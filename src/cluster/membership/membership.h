@@ -153,7 +153,7 @@ const char *session_previous_token(const struct membership *m);
 /* Takes back the node name after another process that had taken it has exited. This process gets a new incarnation
  * (identity) from the wall clock `wall_us`, is no longer superseded, and rewrites its node key at the next
  * session_begin. */
-void session_reclaim_name(struct membership *m, uint64_t wall_us);
+void session_retake_name(struct membership *m, uint64_t wall_us);
 /* Begins to leave the cluster: stops renewing the session, and lets session_continue_leaving revoke it and call `done`
  * within one second. Without a session, `done` is due at once. */
 void session_leave(struct membership *m, void (*done)(void *arg), void *arg);

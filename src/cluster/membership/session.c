@@ -101,15 +101,15 @@ static bool must_ask_incumbent(const struct membership *m)
     return !m->session.status.had_key && !m->ctx->options.replaces;
 }
 
-/* Returns the revision at which the name was last claimed, as far as this process knows, or 0. */
-static int64_t claim_revision(const struct etcd_session *s)
+/* Returns the revision at which the name was last taken, as far as this process knows, or 0. */
+static int64_t name_taken_revision(const struct etcd_session *s)
 {
     if (s->key_revision != 0)
         return s->key_revision;
     return s->copy_revision;
 }
 
-/* Remembers the writer of the latest claim, if this process must ping it before it takes the name. */
+/* Remembers the process that last took the name, if this one must ping it before it takes the name. */
 static void note_incumbent(struct membership *m, const struct node_value *value)
 {
     struct etcd_session *s = &m->session;
@@ -120,7 +120,7 @@ static void note_incumbent(struct membership *m, const struct node_value *value)
         return;
     if (strcmp(value->token, s->incumbent.token) != 0)
         s->incumbent.proven_ms = 0;
-    s->incumbent.revision = claim_revision(s);
+    s->incumbent.revision = name_taken_revision(s);
     CSTR_COPY(s->incumbent.address, value->address);
     CSTR_COPY(s->incumbent.token, value->token);
 }
@@ -170,7 +170,7 @@ static void ping_incumbent(struct membership *m)
     peers->vtable->request(peers, &to, &ping, INCUMBENT_PING_MS, on_incumbent_pinged, m);
 }
 
-void session_reclaim_name(struct membership *m, uint64_t wall_us)
+void session_retake_name(struct membership *m, uint64_t wall_us)
 {
     /* Outrank the other process, whose key may still arrive. */
     m->session.status.incarnation = new_incarnation(m, wall_us / 1000);
@@ -411,7 +411,7 @@ void session_begin(struct membership *m, uint64_t replica_age_ms)
         return;
     if (!context_due_or_schedule(m->ctx, s->retry.at_ms))
         return;
-    bool has_unasked_incumbent = s->incumbent.revision != 0 && s->incumbent.revision == claim_revision(s);
+    bool has_unasked_incumbent = s->incumbent.revision != 0 && s->incumbent.revision == name_taken_revision(s);
     if (has_unasked_incumbent && must_ask_incumbent(m)) {
         ping_incumbent(m);
     } else if (s->lease != 0) {

@@ -132,7 +132,7 @@ static int dispatch(struct registry *r, const struct event *ev, uint64_t now_ms,
     case EVENT_SYNC:
         return sync_event(r, ev, out);
     case EVENT_STORE:
-        if (setting_claims_update(r, ev->u.update))
+        if (update_concerns_setting(r, ev->u.update))
             return setting_store_event(r, ev->u.update, now_ms, out);
         if (r->options.is_shared)
             return replica_store_event(r, ev->u.update, now_ms, out);

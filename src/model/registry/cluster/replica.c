@@ -52,7 +52,7 @@ struct replica_update {
 static void update_spec(struct registry *r, const struct replica_update *c, uint64_t now_ms)
 {
     struct entry *e = c->entry;
-    hosts_note_claim(r, e->pub.spec, c->rec->spec, c->rec->actor, now_ms);
+    hosts_note_endpoint(r, e->pub.spec, c->rec->spec, c->rec->actor, now_ms);
     if (c->starts_lease) {
         entry_install(r, e, c->rec->spec, c->checks, now_ms);
     } else if (c->kind == CHANGE_TAGS) {

@@ -115,7 +115,7 @@ static struct ttl_selection select_one(size_t i)
     return (struct ttl_selection){.first = i, .end = i + 1, .until_ms = UINT64_MAX};
 }
 
-/* Selects the TTL checks for a REPORT that names no check. A heartbeat must not also claim a tag, so a tag check is
+/* Selects the TTL checks for a REPORT that names no check. A heartbeat must not also grant a tag, so a tag check is
  * selected only if it is the instance's only TTL check. Nor must it overrule a check that an agent runs. */
 static struct ttl_selection select_unnamed(const struct entry *e)
 {

@@ -45,8 +45,8 @@ static void contest_tag(struct registry *r, const struct entry *gainer, const ch
         for (size_t k = 0; k < instance_n_checks(i); k++) {
             const struct check_spec *check = &i->checks->specs[k];
             struct check_state *c = &i->checks->states[k];
-            bool is_claim = check->has_tag && check_grants_tag(c);
-            if (!is_claim || !label_equal(check_tag(check, text), tag))
+            bool grants_tag = check->has_tag && check_grants_tag(c);
+            if (!grants_tag || !label_equal(check_tag(check, text), tag))
                 continue;
             contest_check(c, check, now_ms);
             entry_arm(r, entry_of(i), now_ms);

@@ -8,10 +8,10 @@
 #include "model/registry/lease/overdue.h"
 #include "model/registry/private.h"
 
-#define CLAIMS     4096
-#define BACKLOG_MS 1000 /* The instances of a few hosts are marked as silent well within this time. */
+#define ENDPOINT_USES 4096
+#define BACKLOG_MS    1000 /* The instances of a few hosts are marked as silent well within this time. */
 
-struct claim {
+struct endpoint_use {
     uint64_t endpoint, holder; /* hashes */
     uint64_t at_ms;
 };
@@ -20,12 +20,12 @@ struct claim {
 
 static int hosts_init(struct client_hosts *h)
 {
-    if (h->claims != NULL)
+    if (h->uses != NULL)
         return 0;
     list_init(&h->unused);
     list_init(&h->reportable);
-    h->claims = calloc(CLAIMS, sizeof(*h->claims));
-    return h->claims != NULL ? 0 : ERR_NOMEM;
+    h->uses = calloc(ENDPOINT_USES, sizeof(*h->uses));
+    return h->uses != NULL ? 0 : ERR_NOMEM;
 }
 
 void hosts_fini(struct client_hosts *h)
@@ -36,7 +36,7 @@ void hosts_fini(struct client_hosts *h)
         free(client);
     map_fini(&h->by_address);
     map_fini(&h->clients);
-    free(h->claims);
+    free(h->uses);
 }
 
 struct client_host *registry_host(const struct registry *r, const char *address)
@@ -226,7 +226,7 @@ void hosts_observe(struct client_hosts *h, uint64_t now_ms)
 void registry_report_hosts(struct registry *r, host_report_fn *report, void *arg)
 {
     struct client_hosts *h = &r->hosts;
-    if (h->claims == NULL)
+    if (h->uses == NULL)
         return;
     free_unused_clients(h);
     bool is_mass = registry_silent_counts(r).is_mass;
@@ -250,12 +250,12 @@ void registry_report_hosts(struct registry *r, host_report_fn *report, void *arg
 
 /* ── reused addresses ── */
 
-static struct claim claim_of(const struct registry *r, const struct instance_spec *d)
+static struct endpoint_use use_of(const struct registry *r, const struct instance_spec *d)
 {
     char address[ADDRESS_TEXT_MAX];
     const char *holder = attribute_text(d, ATTRIBUTE_HOLDER);
-    return (struct claim){.endpoint = hash_text(spec_target(d, NULL, address), r->key) + d->port,
-                          .holder = holder != NULL ? hash_text(holder, r->key) : 0};
+    return (struct endpoint_use){.endpoint = hash_text(spec_target(d, NULL, address), r->key) + d->port,
+                                 .holder = holder != NULL ? hash_text(holder, r->key) : 0};
 }
 
 /* Any writer can register any address, but only the host that has an address can send from it. */
@@ -265,23 +265,23 @@ static bool is_sent_from_own_address(const struct instance_spec *d, const struct
     return actor != NULL && strcmp(spec_target(d, NULL, address), actor->client) == 0;
 }
 
-void hosts_note_claim(struct registry *r, const struct instance_spec *old, const struct instance_spec *d,
-                      const struct actor *actor, uint64_t now_ms)
+void hosts_note_endpoint(struct registry *r, const struct instance_spec *old, const struct instance_spec *d,
+                         const struct actor *actor, uint64_t now_ms)
 {
-    if (r->hosts.claims == NULL || (old != NULL && spec_same_endpoint(old, d)))
+    if (r->hosts.uses == NULL || (old != NULL && spec_same_endpoint(old, d)))
         return;
     if (!is_sent_from_own_address(d, actor))
         return;
-    struct claim claim = claim_of(r, d);
-    claim.at_ms = now_ms;
-    r->hosts.claims[claim.endpoint % CLAIMS] = claim;
+    struct endpoint_use use = use_of(r, d);
+    use.at_ms = now_ms;
+    r->hosts.uses[use.endpoint % ENDPOINT_USES] = use;
 }
 
-bool hosts_have_rival_claim(const struct registry *r, const struct instance_spec *d, uint64_t since_ms)
+bool hosts_is_endpoint_reused(const struct registry *r, const struct instance_spec *d, uint64_t since_ms)
 {
-    if (r->hosts.claims == NULL)
+    if (r->hosts.uses == NULL)
         return false;
-    const struct claim own = claim_of(r, d);
-    const struct claim *latest = &r->hosts.claims[own.endpoint % CLAIMS];
+    const struct endpoint_use own = use_of(r, d);
+    const struct endpoint_use *latest = &r->hosts.uses[own.endpoint % ENDPOINT_USES];
     return latest->endpoint == own.endpoint && latest->holder != own.holder && latest->at_ms > since_ms;
 }

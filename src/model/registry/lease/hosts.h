@@ -12,7 +12,7 @@ struct client_hosts {
     struct kept_instance own_files; /* Stands for the instances of the server's files in their host's claim. */
     struct list unused;             /* The clients without instances. Initialized on first use, like the next two. */
     struct list reportable;         /* The hosts that are new, silent or unused, or were at the last report. */
-    struct claim *claims;           /* A lossy table of the latest registration at each address and port. */
+    struct endpoint_use *uses;      /* A lossy table of the latest registration at each address and port. */
     uint32_t n_hosts, n_silent, n_gone; /* Each includes the next. */
     uint32_t n_remote, n_remote_silent; /* The first two, without the hosts of the servers. */
     uint32_t n_writes;                  /* Silent marks that the store has yet to commit. */
@@ -36,10 +36,10 @@ void hosts_observe(struct client_hosts *h, uint64_t now_ms);
 
 /* Notes that a client has registered `d`, if its address and port differ from those of `old`, and the request has come
  * from that address. `old` and `actor` may be NULL. */
-void hosts_note_claim(struct registry *r, const struct instance_spec *old, const struct instance_spec *d,
-                      const struct actor *actor, uint64_t now_ms);
+void hosts_note_endpoint(struct registry *r, const struct instance_spec *old, const struct instance_spec *d,
+                         const struct actor *actor, uint64_t now_ms);
 /* Returns whether a client other than the holder of `d` has newly registered its address and port after `since_ms`. It
  * may forget that after thousands of other registrations. */
-bool hosts_have_rival_claim(const struct registry *r, const struct instance_spec *d, uint64_t since_ms);
+bool hosts_is_endpoint_reused(const struct registry *r, const struct instance_spec *d, uint64_t since_ms);
 
 #endif

@@ -166,7 +166,7 @@ void silent_add_evidence(const struct instance *i, uint64_t now_ms, struct evide
         ev->replying_ms = (uint32_t)MIN(now_ms - i->checks->replied_ms, UINT32_MAX);
     if (!spec_has_keeper(i->spec) || i->remote_owner != NULL)
         return;
-    ev->is_claimed = hosts_have_rival_claim(service_of(e)->registry, i->spec, silent_renewed_ms(e));
+    ev->is_reused = hosts_is_endpoint_reused(service_of(e)->registry, i->spec, silent_renewed_ms(e));
     if (!i->is_silent && strcmp(choose_evidence(i), SILENT_PROBED) == 0) /* The write that adds the probe is late. */
         ev->port.sign = SIGN_PENDING;
 }

@@ -434,7 +434,7 @@ static int handle_orphaned(struct registry *r, const struct registry_setting *s,
     return start_if_oldest(r, w, now_ms, out);
 }
 
-bool setting_claims_update(const struct registry *r, const struct store_update *update)
+bool update_concerns_setting(const struct registry *r, const struct store_update *update)
 {
     if (update->record != NULL)
         return update->record->setting != NULL;

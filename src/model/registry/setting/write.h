@@ -26,7 +26,7 @@ int shared_config_event(struct registry *r, const struct event *ev, uint64_t now
 int setting_submit(struct registry *r, const struct event *ev, const struct registry_setting *s, uint64_t now_ms,
                    struct effects *out) MUST_CHECK;
 /* Returns whether an update of the store concerns a setting, and must be passed to setting_store_event. */
-bool setting_claims_update(const struct registry *r, const struct store_update *update);
+bool update_concerns_setting(const struct registry *r, const struct store_update *update);
 /* Handles an update of the store that concerns a setting: another node's write, a setting that the store has lost and
  * that must be written again, or the result of a local write. Returns 0 or ERR_NOMEM. */
 int setting_store_event(struct registry *r, const struct store_update *update, uint64_t now_ms,

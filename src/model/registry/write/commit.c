@@ -133,7 +133,7 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     enum instance_state old_state = e->pub.state;
     enum finding old_finding = e->pub.finding;
     enum change_kind kind = change_kind_between(old_spec, op->spec);
-    hosts_note_claim(r, old_spec, op->spec, &op->actor, now_ms);
+    hosts_note_endpoint(r, old_spec, op->spec, &op->actor, now_ms);
     install_put(r, op, now_ms);
     if (old_spec == NULL)
         entry_append(r, e, now_ms);

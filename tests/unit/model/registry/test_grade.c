@@ -48,7 +48,7 @@ static void for_all_evidence(void (*test)(struct evidence ev))
         ev.reported = take_observation(&digits);
         ev.port = take_observation(&digits);
         ev.is_silent = take(&digits, 2);
-        ev.is_claimed = take(&digits, 2);
+        ev.is_reused = take(&digits, 2);
         unsigned reply = take(&digits, 3);
         ev.is_unanswered = reply == 0;
         ev.silent_ms = GRADE_VACANCY_MS;
@@ -86,7 +86,7 @@ static bool has_failed(struct observation o, bool is_blind)
 FOR_ALL_EVIDENCE(lowest_row_of_the_table_counts)
 {
     ev.previous = FINDING_NONE;
-    ev.is_claimed = false;
+    ev.is_reused = false;
     if (!ev.is_silent)
         ev.port = (struct observation){.sign = SIGN_ABSENT};
     bool has_restarted = ev.has_passed && ev.reported.sign == SIGN_REFUSED && ev.port.sign == SIGN_SUCCESS &&
@@ -130,7 +130,7 @@ FOR_ALL_EVIDENCE(heard_client_with_passing_checks_is_up_whatever_was_before)
 FOR_ALL_EVIDENCE(blind_server_never_takes_an_address_for_vacant)
 {
     bool was_vacant = ev.previous == FINDING_VACANT || ev.previous == FINDING_GONE;
-    if (ev.sighted_ms > SHORT_MS || was_vacant || ev.is_claimed)
+    if (ev.sighted_ms > SHORT_MS || was_vacant || ev.is_reused)
         return;
     assert_int_not_equal(grade_instance(&ev), FINDING_VACANT);
     assert_int_not_equal(grade_instance(&ev), FINDING_GONE);
@@ -152,7 +152,7 @@ FOR_ALL_EVIDENCE(stranger_at_a_vacant_address_is_a_last_resort_for_10_s_at_most)
 
 FOR_ALL_EVIDENCE(claimed_address_of_a_silent_client_is_down)
 {
-    if (ev.is_silent && ev.is_claimed)
+    if (ev.is_silent && ev.is_reused)
         assert_int_equal(grade_of(&ev), GRADE_DOWN);
 }
 
