@@ -323,9 +323,9 @@ static void check_node_view(struct invariants *t, const struct node *n, const st
     char text[32];
     bool exists = kv != NULL && etcd_log_field(kv, "owner", text)[0] != '\0', is_same = exists != x->is_removed;
     enum instance_state state = x->new_state;
-    bool keeps_overlay = state == x->old_state && x->instance->overlaid != STATE_NONE;
+    bool keeps_overlay = state == x->old_state && instance_is_overlaid(x->instance);
     if (keeps_overlay) /* The write has changed only what is beneath it. */
-        state = instance_stored_state(x->instance);
+        state = x->instance->stored.state;
     if (exists && is_same)
         is_same = (kv->mod_revision == at || x->is_quiet) && etcd_log_number(kv, "port") == x->new_spec->port &&
                   strcmp(etcd_log_field(kv, "state", text), instance_state_name(state)) == 0;
@@ -526,7 +526,7 @@ static bool is_same(const struct tracked_instance *c, const struct node *n, cons
     if (!is_instance(kv) || i == NULL)
         return !is_instance(kv) && i == NULL;
     return etcd_log_number(kv, "port") == i->spec->port &&
-           strcmp(etcd_log_field(kv, "state", state), instance_state_name(i->state)) == 0 &&
+           strcmp(etcd_log_field(kv, "state", state), instance_state_name(i->verdict.state)) == 0 &&
            (etcd_log_field(kv, "draining", draining)[0] != '\0') == i->drains &&
            strcmp(etcd_log_field(kv, "owner", owner), i->remote_owner != NULL ? i->remote_owner->name : n->name) == 0;
 }
@@ -556,7 +556,7 @@ void invariants_check_converged(struct invariants *t)
             if (!is_same(c, n, etcd_store_get(etcd(t), c->key, c->key_len, INT64_MAX)))
                 invariants_fail(t, "node %s: %s differs from etcd", n->name, c->name);
             const struct instance *bound = c->bound_to != NULL ? registry_find(n->registry, c->service, c->id) : NULL;
-            if (bound != NULL && bound->state == STATE_CRITICAL)
+            if (bound != NULL && bound->verdict.state == STATE_CRITICAL)
                 invariants_fail(t, "node %s: %s has not returned with its node", n->name, c->name);
         }
     }

@@ -415,11 +415,11 @@ static void on_change(void *arg, const struct registry_change *effect)
     if (i == NULL || effect->is_removed)
         return;
     char finding[32] = "";
-    if (finding_is_notable(i->finding))
-        snprintf(finding, sizeof(finding), " (%s)", finding_rules[i->finding].name);
+    if (finding_is_notable(i->verdict.finding))
+        snprintf(finding, sizeof(finding), " (%s)", finding_rules[i->verdict.finding].name);
     if (effect->old_state != effect->new_state || effect->has_new_finding)
         trace(&n->trace, TOPIC_CHANGE, "%s/%s %s%s%s", i->service->name, i->spec->id,
-              instance_state_name(effect->new_state), finding, i->overlaid != STATE_NONE ? " in the overlay" : "");
+              instance_state_name(effect->new_state), finding, instance_is_overlaid(i) ? " in the overlay" : "");
 }
 
 static void on_setting(void *arg, const struct registry_setting *setting)

@@ -109,7 +109,7 @@ static void on_effects(struct node *n)
             expect(e->u.gap.revision > n->revision);
             n->revision = e->u.gap.revision;
             for (unsigned id = 0; id < IDS; id++)
-                n->seen[id] = find_instance(n, id) != NULL ? find_instance(n, id)->state : STATE_NONE;
+                n->seen[id] = find_instance(n, id) != NULL ? find_instance(n, id)->verdict.state : STATE_NONE;
             total_gaps++;
         }
     }

@@ -69,7 +69,7 @@ static struct view view(const struct fixture *f, unsigned node)
         v.registered |= 1U << k;
         v.served |= (unsigned)instance_is_served(i) << k;
         v.owned |= (unsigned)(i->remote_owner == NULL) << k;
-        v.overlaid |= (unsigned)(i->overlaid != STATE_NONE) << k;
+        v.overlaid |= (unsigned)(instance_is_overlaid(i)) << k;
     }
     return v;
 }

@@ -308,7 +308,7 @@ static void expect_dead_host(struct fixture *f, enum kind kind, bool has_etcd)
     etcd_model_set_quorum(f->t.nodes.etcd, has_etcd);
     must(serves_after(f, 7500, ALL - 1) && keeps_serving(f, 3000, ALL - 1));
     etcd_model_set_quorum(f->t.nodes.etcd, true);
-    must(keeps_serving(f, 40000, ALL - 1) && find(f, 1, 0)->overlaid == STATE_NONE);
+    must(keeps_serving(f, 40000, ALL - 1) && !instance_is_overlaid(find(f, 1, 0)));
     cut(f, 0, false);
     node_start(node(f, 0));
     must(serves_after(f, 3000, ALL));

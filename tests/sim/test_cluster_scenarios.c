@@ -158,7 +158,7 @@ static void show_node(struct scenario *s, const struct node *n)
         size_t len = strlen(line);
         if (instance != NULL)
             (void)snprintf(line + len, sizeof(line) - len, "; %s port %u %s, owner %s", c->name, instance->spec->port,
-                           instance_state_name(instance->state),
+                           instance_state_name(instance->verdict.state),
                            instance->remote_owner != NULL ? instance->remote_owner->name : n->name);
     }
     invariants_trace(&s->sim.invariants, n->name, "%s%s",

@@ -194,7 +194,8 @@ static void step(const struct event *ev)
 static bool counts_as_failed(const struct instance *i)
 {
     const struct model_instance *c = find_instance(i->service->name, i->spec->id);
-    bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_SUPPRESSED || i->state == STATE_LOST;
+    bool has_failed =
+        i->verdict.state == STATE_CRITICAL || i->verdict.state == STATE_SUPPRESSED || i->verdict.state == STATE_LOST;
     return c->has_passed && has_failed && i->drains == 0;
 }
 
@@ -202,19 +203,20 @@ static void check_instance(const struct instance *i, uint64_t counted[3])
 {
     struct model_instance *c = find_instance(i->service->name, i->spec->id);
     c->is_static = registry_file(m->registry, i) != NULL;
-    expect(c->exists && c->state == i->state);
+    expect(c->exists && c->state == i->verdict.state);
     expect(!c->is_static || (c->has_file && !c->is_stored && i->deadline_ms == UINT64_MAX && c->n_pending == 0));
-    expect(i->deadline_ms == UINT64_MAX || i->deadline_ms + WHEEL_TICK_MS > m->now_ms || i->state == STATE_LOST ||
-           c->n_pending > 0 || (i->state == STATE_DRAINING && (i->drains & DRAIN_PLAIN) != 0));
-    expect(i->state != STATE_LOST || c->n_pending > 0 || c->is_rejected);
-    expect(i->state != STATE_SUPPRESSED || m->now_ms < c->suppressed_since_ms + c->hold_max_ms + WHEEL_TICK_MS ||
-           c->n_pending > 0);
+    expect(i->deadline_ms == UINT64_MAX || i->deadline_ms + WHEEL_TICK_MS > m->now_ms ||
+           i->verdict.state == STATE_LOST || c->n_pending > 0 ||
+           (i->verdict.state == STATE_DRAINING && (i->drains & DRAIN_PLAIN) != 0));
+    expect(i->verdict.state != STATE_LOST || c->n_pending > 0 || c->is_rejected);
+    expect(i->verdict.state != STATE_SUPPRESSED ||
+           m->now_ms < c->suppressed_since_ms + c->hold_max_ms + WHEEL_TICK_MS || c->n_pending > 0);
     expect(i->is_failed == counts_as_failed(i));
     expect(!instance_is_served(i) || c->has_passed);
     counted[2] += counts_as_failed(i);
     expect(i->service->revision >= i->revision && i->revision <= m->revision);
     counted[0]++;
-    counted[1] += instance_state_is_healthy(i->state);
+    counted[1] += instance_state_is_healthy(i->verdict.state);
 }
 
 static void check_invariants(void)

@@ -149,7 +149,7 @@ static void run_timers(struct node *n)
 static void check_subscriber(const struct node *n)
 {
     for (unsigned id = 0; id < IDS && !n->is_paused; id++)
-        expect(n->seen[id] == (find_instance(n, id) != NULL ? find_instance(n, id)->state : STATE_NONE));
+        expect(n->seen[id] == (find_instance(n, id) != NULL ? find_instance(n, id)->verdict.state : STATE_NONE));
 }
 
 /* Returns true if no operation is pending, and every node has received the whole log and is not paused. */
@@ -173,7 +173,7 @@ static void check_matches_store(const struct node *n)
         if (i == NULL)
             continue;
         const struct node_info *owner = &m->nodes[row->owner] != n ? &n->others[row->owner] : NULL;
-        expect(spec_equal(i->spec, row->spec) && i->state == row->state && i->drains == row->drains);
+        expect(spec_equal(i->spec, row->spec) && i->verdict.state == row->state && i->drains == row->drains);
         expect(i->revision == row->revision && i->remote_owner == owner && i->has_passed == row->has_passed);
         owned[row->owner]++;
     }

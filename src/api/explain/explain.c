@@ -65,7 +65,7 @@ static const char *describe_finding(const struct explanation *x, const struct in
                  duration_format_approx(x->context->time->now_ms - i->checks->renewed_ms, age));
     else
         (void)checks_reason(i->checks, detail);
-    return with_detail(finding_rules[i->finding].text, detail[0] != '\0' ? detail : NULL, buffer);
+    return with_detail(finding_rules[i->verdict.finding].text, detail[0] != '\0' ? detail : NULL, buffer);
 }
 
 /* Says what is known about the health of a passing, warning or critical instance, or returns "". The result may point
@@ -74,16 +74,16 @@ static const char *describe_health(const struct explanation *x, const struct ins
 {
     if (spec_is_from_consul(i->spec) && !i->is_silent)
         return cstr_or_empty(spec_check_meta(i->spec, META_OUTPUT, 0));
-    if (finding_is_notable(i->finding))
+    if (finding_is_notable(i->verdict.finding))
         return describe_finding(x, i, buffer);
     if (i->is_silent && instance_is_healthy(i))
         return spec_is_from_consul(i->spec) ? SILENT_CONSUL_REASON : SILENT_CLIENT_REASON;
     if (instance_has_lost_address(i, i->spec))
         return LOST_ADDRESS_REASON;
     const char *limit = host_instances_limit(x->context->host_instances, i);
-    if (limit != NULL && i->state == STATE_PASSING)
+    if (limit != NULL && i->verdict.state == STATE_PASSING)
         return with_detail("its addresses may be incomplete", limit, buffer);
-    if (i->state == STATE_PASSING && alert_instance_is_looping(x->context->alerts, i)) {
+    if (i->verdict.state == STATE_PASSING && alert_instance_is_looping(x->context->alerts, i)) {
         char gap[DURATION_TEXT_MAX];
         snprintf(buffer, TEXT_MAX, "it is in a crash loop, so its alert remains until %s after the last crash",
                  duration_format(CRASH_LOOP_GAP_US / 1000, gap));
@@ -184,11 +184,11 @@ static void write_instance(struct explanation *x, const struct instance *i)
     char cause[TEXT_MAX], source[SOURCE_MAX + 1];
     struct explain_row row = {
         .id = i->spec->id,
-        .state = instance_state_name(i->state),
+        .state = instance_state_name(i->verdict.state),
         .rule = &served_rules[reason],
         .cause = describe_cause(x, i, reason, cause),
         .source = registry_source(x->context->registry, i, source),
-        .is_exact = is_about(change, i) && change->old_state != i->state,
+        .is_exact = is_about(change, i) && change->old_state != i->verdict.state,
     };
     if (alert != NULL && alert_kind_is_failure(alert->kind))
         row.since_us = alert->wall_us;

@@ -185,9 +185,9 @@ static void write_membership(struct writer *w, const struct render_context *cont
     if (reason != REASON_PASSING)
         writer_text(w, "reason_text", served_rules[reason].text);
     writer_text(w, "grade", grade_name(instance_grade(i)));
-    if (finding_is_notable(i->finding)) {
-        writer_text(w, "finding", finding_rules[i->finding].name);
-        writer_text(w, "finding_text", finding_rules[i->finding].text);
+    if (finding_is_notable(i->verdict.finding)) {
+        writer_text(w, "finding", finding_rules[i->verdict.finding].name);
+        writer_text(w, "finding_text", finding_rules[i->verdict.finding].text);
     }
     writer_number(w, "srv_weight", instance_srv_weight(i));
     const char *stated_name = publish_stated_name(context->publisher, i);
@@ -215,7 +215,7 @@ static void write_instance_fields(struct writer *w, const struct render_context 
     writer_text(w, "id", i->spec->id);
     writer_text(w, "address", spec_address(i->spec, address));
     writer_number(w, "port", i->spec->port);
-    writer_text(w, "state", instance_state_name(i->state));
+    writer_text(w, "state", instance_state_name(i->verdict.state));
     write_membership(w, context, i);
     writer_bool(w, "draining", i->drains != 0);
     writer_number(w, "state_remaining_ms", render_remaining_ms(context, instance_state_end_ms(i)));

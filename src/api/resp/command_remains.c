@@ -85,7 +85,7 @@ static void add_if_left(struct remains *l, const struct instance *i)
 
 static void add_if_leased(struct remains *l, const struct instance *i)
 {
-    if (i->spec->lease_ms != 0 && i->state != STATE_LOST && is_own(l, i))
+    if (i->spec->lease_ms != 0 && i->verdict.state != STATE_LOST && is_own(l, i))
         add_instance(l, i, false);
 }
 

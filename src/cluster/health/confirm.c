@@ -197,7 +197,7 @@ static void queue_confirmation(struct confirmer *c, struct instance *i, const st
     /* A target that responds with a failure often recovers before the peers probe it, for example while it starts. So
      * does a host that has been down, but moving its instance does no harm. */
     bool has_timed_out = failure->kind == FAILURE_TIMEOUT;
-    bool may_be_recovering = is_repeated || i->state == STATE_CRITICAL || i->is_silent;
+    bool may_be_recovering = is_repeated || i->verdict.state == STATE_CRITICAL || i->is_silent;
     x->is_suspect = state->is_refuted || (has_timed_out && !may_be_recovering);
     x->may_move = (state->is_refuted || has_timed_out) && may_move(c, i);
     if (context_due_or_schedule(c->ctx, c->batch_ms))

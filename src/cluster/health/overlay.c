@@ -119,7 +119,7 @@ static bool has_offline_host(const struct overlay *o, const struct instance *i)
 {
     const struct node *owner = owner_of(o, i);
     bool is_long_offline = owner->info.unreachable_ms >= GRADE_PATIENCE_MS;
-    if (i->state == STATE_CRITICAL) /* The pings end when the node is down, shortly before that is stored. */
+    if (i->verdict.state == STATE_CRITICAL) /* The pings end when the node is down, shortly before that is stored. */
         is_long_offline = is_long_offline || owner->info.is_down;
     else
         is_long_offline = is_long_offline && o->ctx->now_ms < o->settled_ms;
@@ -326,10 +326,11 @@ static void apply_verdict(struct overlay *o, const struct instance *i)
         return;
     struct event ev = {.type = EVENT_OVERLAY, .service = i->service->name, .id = i->spec->id};
     ev.u.overlay = verdict_with(i, best_verdict(o, i));
-    bool has_new_evidence = i->overlaid != STATE_NONE && stored_evidence_is_new(ev.u.overlay.evidence, i->evidence);
+    bool has_new_evidence =
+        instance_is_overlaid(i) && stored_evidence_is_new(ev.u.overlay.evidence, i->verdict.evidence);
     if (has_new_evidence || !verdict_equal(ev.u.overlay, instance_own_verdict(i)))
         core_event(o->deps.core, &ev, o->deps.time);
-    if (i->overlaid != STATE_NONE)
+    if (instance_is_overlaid(i))
         o->has_effects_to_undo = true; /* A later scan must restore the stored verdict. */
 }
 

@@ -157,7 +157,7 @@ static bool admit(struct stand_ins *s, const struct instance *i)
     bool awaits_adoption = s->is_settling && !node_has_session(owner);
     bool lacks_owner = awaits_adoption || stand_in_is_needed_for(owner);
     bool is_needed = s->lacks_etcd || continues || lacks_owner;
-    bool follows_checks = instance_stored_state(i) <= STATE_CRITICAL; /* Not draining, held or lost. */
+    bool follows_checks = i->stored.state <= STATE_CRITICAL; /* Not draining, held or lost. */
     if (!is_needed || !follows_checks)
         return false;
     uint64_t rate = probe_rate(s, i);

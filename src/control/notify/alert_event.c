@@ -392,7 +392,7 @@ static bool is_health_known(const struct alert_tracker *tracker, const struct al
     if (!alert_event_is_about_instance(event))
         return s->n_chosen > 0 || s->n_registered > s->by_state[STATE_STARTING];
     const struct instance *i = registry_instance(s, event->subject);
-    return i != NULL && i->state != STATE_STARTING;
+    return i != NULL && i->verdict.state != STATE_STARTING;
 }
 
 void alert_tracker_verify(struct alert_tracker *tracker, bool is_complete, uint64_t wall_us)
@@ -507,14 +507,14 @@ const struct alert_event *alert_latest(const struct alert_tracker *tracker, cons
 const struct alert_event *alert_of_state(const struct alert_tracker *tracker, const struct instance *i)
 {
     const struct alert_event *latest = alert_latest(tracker, i->service->name, i->spec->id);
-    if (latest == NULL || latest->kind != kind_of_state[i->state])
+    if (latest == NULL || latest->kind != kind_of_state[i->verdict.state])
         return NULL;
     return latest;
 }
 
 const char *alert_failure_reason(const struct alert_tracker *tracker, const struct instance *i)
 {
-    if (i->state != STATE_CRITICAL && i->state != STATE_SUPPRESSED)
+    if (i->verdict.state != STATE_CRITICAL && i->verdict.state != STATE_SUPPRESSED)
         return "";
     const struct allowance *allowance = allowance_of_instance(&tracker->allowances, i);
     const struct alert_event *latest = alert_of_state(tracker, i);

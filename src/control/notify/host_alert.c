@@ -141,7 +141,7 @@ void host_alert_note_silence(struct alert_tracker *tracker, const struct registr
     alerts_mark_changed(&tracker->alerts, alert);
 
     struct alert *part = alerts_find(&tracker->alerts, i->service->name, i->spec->id);
-    bool has_failed = instance_state_is_healthy(x->old_state) && i->state == STATE_CRITICAL;
+    bool has_failed = instance_state_is_healthy(x->old_state) && i->verdict.state == STATE_CRITICAL;
     if (has_failed && is_raised(part) && wall_us > alert->began_us + OUTLIVED_US) {
         part->has_outlived_client = true;
         alerts_merge(&tracker->alerts, part, NULL);

@@ -70,25 +70,25 @@ static void track_allowance(struct allowances *all, const struct registry_change
     const struct instance *i = x->instance;
     enum instance_state old = x->old_state;
     struct allowance *a = allowance_of_instance(all, i);
-    bool awaits_success = is_unhealthy(i->state) && !i->has_passed;
+    bool awaits_success = is_unhealthy(i->verdict.state) && !i->has_passed;
     if (!awaits_success || spec_is_container(i->spec)) {
         allowance_end(all, a);
         return;
     }
-    bool starts_over = !is_unhealthy(old) || (old == STATE_CRITICAL && i->state == STATE_STARTING);
+    bool starts_over = !is_unhealthy(old) || (old == STATE_CRITICAL && i->verdict.state == STATE_STARTING);
     if (starts_over)
         a = allowance_begin_instance(all, i, wall_us);
-    if (a == NULL || i->state == old)
+    if (a == NULL || i->verdict.state == old)
         return;
     char reason[CHECKS_REASON_MAX];
     free(a->reason);
-    a->reason = i->state == STATE_CRITICAL ? strdup(change_health_reason(x, reason)) : NULL;
+    a->reason = i->verdict.state == STATE_CRITICAL ? strdup(change_health_reason(x, reason)) : NULL;
 }
 
 bool alert_awaits_start(const struct alert_tracker *tracker, const struct instance *i)
 {
     if (spec_is_container(i->spec))
-        return i->state == STATE_STARTING;
+        return i->verdict.state == STATE_STARTING;
     return allowance_of_instance(&tracker->allowances, i) != NULL;
 }
 
@@ -96,18 +96,18 @@ void judge_instance(struct alert_tracker *tracker, const struct occasion *o, con
                     const char *reason)
 {
     struct alert *alert = alerts_find(&tracker->alerts, o->name, i->spec->id);
-    struct alert_update update = update_for(o, i->spec->id, kind_of_state[i->state]);
-    bool is_still_served = i->state == STATE_CRITICAL && instance_is_served(i);
+    struct alert_update update = update_for(o, i->spec->id, kind_of_state[i->verdict.state]);
+    bool is_still_served = i->verdict.state == STATE_CRITICAL && instance_is_served(i);
     if (alert_awaits_start(tracker, i) || is_still_served) {
         if (!is_raised(alert))
             return;
         update.event.kind = alert->newest->event.kind;
     }
-    if (i->state == STATE_STARTING && spec_is_unready(i->spec))
+    if (i->verdict.state == STATE_STARTING && spec_is_unready(i->spec))
         update.event.reason = "its port has not opened";
-    else if (i->state == STATE_STARTING)
+    else if (i->verdict.state == STATE_STARTING)
         update.event.reason = "its checks have no result, although its start allowance is over";
-    else if (i->state == STATE_CRITICAL || i->state == STATE_SUPPRESSED)
+    else if (i->verdict.state == STATE_CRITICAL || i->verdict.state == STATE_SUPPRESSED)
         update.event.reason = reason;
     update.spec = i->spec;
     if (!o->is_quiet) /* Otherwise the other instances may not be loaded yet. */
@@ -255,7 +255,7 @@ static enum tag_state judge_tag(const struct service *s, const char *tag)
         return best;
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
         bool has_tag = spec_has_check_tag(i->spec, tag);
-        bool is_drained = kind_of_state[i->state] == ALERT_REMOVED;
+        bool is_drained = kind_of_state[i->verdict.state] == ALERT_REMOVED;
         bool may_be_served = instance_grade(i) != GRADE_DOWN;
         if (has_tag && instance_is_healthy(i))
             return TAG_WORKING;
@@ -430,7 +430,7 @@ static const struct instance *first_critical(const struct service *s)
     if (s->by_state[STATE_CRITICAL] == 0)
         return NULL;
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link)
-        if (i->state == STATE_CRITICAL)
+        if (i->verdict.state == STATE_CRITICAL)
             return i;
     return NULL;
 }
@@ -492,7 +492,7 @@ static void judge_change(struct alert_tracker *tracker, const struct occasion *o
     const struct instance *i = x->instance;
     const struct alert_event *latest = alert_latest(tracker, o->name, i->spec->id);
     bool is_back = latest != NULL && alert_kind_is_loss(latest->kind);
-    if (i->state == STATE_CRITICAL || i->state == STATE_SUPPRESSED)
+    if (i->verdict.state == STATE_CRITICAL || i->verdict.state == STATE_SUPPRESSED)
         change_health_reason(x, reason);
     judge_instance(tracker, o, i, reason);
     if (i->is_silent)
@@ -510,7 +510,7 @@ static void judge_change(struct alert_tracker *tracker, const struct occasion *o
 static bool is_critical_change(const struct registry_change *x)
 {
     const struct instance *i = x->instance;
-    return i != NULL && !x->is_removed && i->state == STATE_CRITICAL;
+    return i != NULL && !x->is_removed && i->verdict.state == STATE_CRITICAL;
 }
 
 void alert_tracker_change(struct alert_tracker *tracker, const struct registry_change *change, uint64_t wall_us)

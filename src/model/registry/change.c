@@ -28,7 +28,7 @@ struct registry_change *change_add(struct registry *r, struct effects *out, stru
                                        .old_spec = e->pub.spec,
                                        .new_spec = e->pub.spec,
                                        .old_state = old_state,
-                                       .new_state = e->pub.state,
+                                       .new_state = e->pub.verdict.state,
                                        .revision = r->revision};
     return change;
 }

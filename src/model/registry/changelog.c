@@ -371,6 +371,6 @@ struct change change_present(const struct instance *i, uint64_t wall_us, struct 
     change.revision = i->revision;
     change.wall_us = wall_us;
     change.old_state = STATE_NONE;
-    change.new_state = i->state;
+    change.new_state = i->verdict.state;
     return change;
 }

@@ -305,9 +305,10 @@ static void count_failure(struct instance *i)
 {
     if (finding_rules[instance_own_verdict(i).finding].grade != GRADE_DOWN)
         i->has_passed = true;
-    else if (i->state == STATE_NONE || instance_own_state(i) == STATE_STARTING)
+    else if (i->verdict.state == STATE_NONE || instance_own_state(i) == STATE_STARTING)
         i->has_passed = false;
-    bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_SUPPRESSED || i->state == STATE_LOST;
+    bool has_failed =
+        i->verdict.state == STATE_CRITICAL || i->verdict.state == STATE_SUPPRESSED || i->verdict.state == STATE_LOST;
     bool is_failed = has_failed && i->has_passed && !instance_is_drained(i);
     i->service->n_failed += (uint32_t)is_failed - (uint32_t)i->is_failed;
     i->is_failed = is_failed;
@@ -324,16 +325,13 @@ void entry_set_unresolved(struct registry *r, struct entry *e, bool is_unresolve
 void entry_set_verdict(struct registry *r, struct entry *e, struct verdict verdict)
 {
     enum instance_state state = verdict.state;
-    enum instance_state old = e->pub.state;
+    enum instance_state old = e->pub.verdict.state;
     struct service *s = e->pub.service;
     bool did_exist = service_exists(s);
     count_health(e, -1);
     bool is_out_of_service = state == STATE_NONE || state == STATE_DRAINING || state == STATE_LOST;
-    e->pub.overlaid = STATE_NONE;
-    if (e->pub.is_host_drained && !is_out_of_service) {
-        e->pub.overlaid = state;
+    if (e->pub.is_host_drained && !is_out_of_service)
         state = STATE_MAINTENANCE;
-    }
     if (old != STATE_NONE) {
         s->n_registered--;
         s->by_state[old]--;
@@ -347,10 +345,9 @@ void entry_set_verdict(struct registry *r, struct entry *e, struct verdict verdi
         r->counts.by_state[state]++;
     }
     r->counts.services += (uint64_t)service_exists(s) - (uint64_t)did_exist;
-    e->pub.state = state;
-    e->pub.finding = verdict_of(state, verdict.finding).finding;
-    e->pub.stored_finding = verdict.finding;
-    e->pub.evidence = e->pub.stored_evidence = verdict_complete(&e->pub, verdict).evidence;
+    verdict.evidence = verdict_complete(&e->pub, verdict).evidence;
+    e->pub.stored = verdict;
+    e->pub.verdict = verdict_fitted((struct verdict){state, verdict.finding, verdict.evidence});
     hosts_set_state(r, &e->pub, old);
     count_health(e, 1);
     service_choose(r, e->pub.service);

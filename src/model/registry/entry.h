@@ -120,7 +120,7 @@ void entry_set_block(struct entry *e, uint64_t end_ms);
 /* Stops charging for a block that has expired. In a cluster, the entry outlasts it (entry_has_tombstone). */
 void entry_release_expired_block(struct entry *e, uint64_t now_ms);
 /* Sets the verdict, ends any node-local state (overlay), and updates the counters of the service and the registry. On a
- * drained host, the instance shows STATE_MAINTENANCE instead and `overlaid` keeps `state`, unless that is none,
+ * drained host, the instance shows STATE_MAINTENANCE instead and `stored` has the verdict, unless its state is none,
  * draining or lost. A service that becomes visible moves to the end of the iteration order. */
 void entry_set_verdict(struct registry *r, struct entry *e, struct verdict verdict);
 /* Records whether the instance's host name lacks an address, and updates the counts of served instances. */

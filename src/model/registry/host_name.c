@@ -280,7 +280,7 @@ void host_claim_update(struct registry *r, const struct instance *i)
     struct host_claim stated;
     i->kept->claim = i->spec != NULL && read_claim(i->spec, &stated) ? claim_get(r, &stated) : NULL;
     /* A drained instance can outlast its host by a day, and is never marked as silent. */
-    i->kept->is_alive = i->is_silent ? instance_state_is_healthy(i->state) : i->state != STATE_DRAINING;
+    i->kept->is_alive = i->is_silent ? instance_state_is_healthy(i->verdict.state) : i->verdict.state != STATE_DRAINING;
     count_instance(r, i->kept, 1);
     count_instance(r, &old, -1);
 }

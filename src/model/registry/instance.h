@@ -35,10 +35,11 @@ static inline bool instance_state_is_healthy(enum instance_state s)
     return s == STATE_PASSING || s == STATE_WARNING;
 }
 
-/* A state with the finding and the evidence behind it. They are stored and changed together. */
-struct verdict {
-    enum instance_state state;
-    enum finding finding;
+/* A state with the finding and the evidence behind it. They are stored and changed together. It is packed, because
+ * every instance has two. */
+struct __attribute__((packed)) verdict {
+    enum instance_state state : 4;
+    enum finding finding : 4;
     struct stored_evidence evidence;
 };
 
@@ -50,6 +51,13 @@ static inline struct verdict verdict_of(enum instance_state state, enum finding 
     if (state == STATE_CRITICAL && finding >= FINDING_FAILING && finding < N_FINDINGS)
         return (struct verdict){.state = state, .finding = finding};
     return (struct verdict){.state = state, .finding = FINDING_FAILED};
+}
+
+/* Returns `v` with a finding that fits its state. */
+static inline struct verdict verdict_fitted(struct verdict v)
+{
+    v.finding = verdict_of(v.state, v.finding).finding;
+    return v;
 }
 
 /* Returns the verdict for a state that says all there is to say. */
@@ -164,11 +172,9 @@ struct instance {
     struct list link;       /* In service->ordered while registered. */
     uint64_t registered_ms; /* Time of the first registration, on the lease clock. */
     uint64_t revision;      /* Revision of the last change or, in a cluster, the last write. */
-    struct stored_evidence evidence, stored_evidence; /* They belong to the two findings below. */
-    uint64_t order : 41;              /* Registration sequence number, increasing along service->ordered. */
-    enum instance_state state : 4;    /* STATE_NONE while not registered */
-    enum instance_state overlaid : 4; /* The stored state under an overlay or a host drain, otherwise STATE_NONE. */
-    enum finding finding : 4, stored_finding : 4; /* They belong to `state` and to instance_stored_state. */
+    struct verdict verdict; /* What this node shows. Its state is STATE_NONE while the instance is not registered. */
+    struct verdict stored;  /* What the store has. An overlay or a host drain hides it. */
+    uint64_t order : 41;    /* Registration sequence number, increasing along service->ordered. */
     bool is_host_drained : 1, has_override : 1;
     bool has_passed : 1;    /* Has been healthy since it was registered or last in STATE_STARTING. */
     bool is_failed : 1;     /* Was served until its checks failed or its lease expired. */
@@ -190,28 +196,24 @@ static inline bool instance_is_overdue(const struct instance *i)
     return i->checks != NULL && i->checks->is_overdue;
 }
 
-/* Returns the state as it is stored, disregarding a host drain and a state that only this node shows (an overlay). */
-static inline enum instance_state instance_stored_state(const struct instance *i)
-{
-    return i->overlaid != STATE_NONE ? i->overlaid : i->state;
-}
-/* Returns the instance's state, but for one on a drained host (STATE_MAINTENANCE), the state that the drain hides. */
-static inline enum instance_state instance_own_state(const struct instance *i)
-{
-    return i->state == STATE_MAINTENANCE ? instance_stored_state(i) : i->state;
-}
-/* The same two, with their findings and evidence. */
+/* Returns the verdict as it is stored, disregarding a host drain and one that only this node shows (an overlay). */
 static inline struct verdict instance_stored_verdict(const struct instance *i)
 {
-    struct verdict v = verdict_of(instance_stored_state(i), i->stored_finding);
-    v.evidence = i->stored_evidence;
-    return v;
+    return verdict_fitted(i->stored);
 }
+/* Returns whether an overlay or a host drain hides the stored verdict. */
+static inline bool instance_is_overlaid(const struct instance *i)
+{
+    return !verdict_equal(verdict_fitted(i->verdict), verdict_fitted(i->stored));
+}
+/* Returns the instance's verdict, but for one on a drained host (STATE_MAINTENANCE), the one that the drain hides. */
 static inline struct verdict instance_own_verdict(const struct instance *i)
 {
-    if (i->state == STATE_MAINTENANCE)
-        return instance_stored_verdict(i);
-    return (struct verdict){i->state, verdict_of(i->state, i->finding).finding, i->evidence};
+    return verdict_fitted(i->verdict.state == STATE_MAINTENANCE ? i->stored : i->verdict);
+}
+static inline enum instance_state instance_own_state(const struct instance *i)
+{
+    return i->verdict.state == STATE_MAINTENANCE ? i->stored.state : i->verdict.state;
 }
 /* Returns the verdict for an instance that had failed when this node last knew. It is doubtful if that is all. */
 static inline struct verdict instance_known_failure(const struct instance *i)
@@ -222,7 +224,7 @@ static inline struct verdict instance_known_failure(const struct instance *i)
 /* Returns the finding by which names choose. An instance without an address is down, whatever its checks say. */
 static inline enum finding instance_finding(const struct instance *i)
 {
-    return i->state == STATE_NONE || i->is_unresolved ? FINDING_FAILED : i->finding;
+    return i->verdict.state == STATE_NONE || i->is_unresolved ? FINDING_FAILED : i->verdict.finding;
 }
 static inline enum grade instance_grade(const struct instance *i)
 {
@@ -297,13 +299,14 @@ enum answer_mode service_answer_mode(const struct service *s);
  * without the operator's drain. A client without a holder may have made that drain itself. */
 static inline bool instance_keeps_drain(const struct instance *i)
 {
-    bool has_plain_drain = (i->drains & DRAIN_PLAIN) != 0 && i->state != STATE_LOST;
+    bool has_plain_drain = (i->drains & DRAIN_PLAIN) != 0 && i->verdict.state != STATE_LOST;
     return has_plain_drain && attribute_count(i->spec, ATTRIBUTE_HOLDER) > 0;
 }
 /* Returns when the instance is removed unless it is renewed, or UINT64_MAX for never. */
 static inline uint64_t instance_end_ms(const struct instance *i)
 {
-    if (i->state == STATE_LOST && i->spec->lease_ms == 0) /* A store of 1.x can have one, and no lease would end it. */
+    /* A store of 1.x can have a permanent instance that is lost, and no lease would end it. */
+    if (i->verdict.state == STATE_LOST && i->spec->lease_ms == 0)
         return 0;
     if (i->deadline_ms == UINT64_MAX)
         return UINT64_MAX;

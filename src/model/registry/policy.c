@@ -237,7 +237,8 @@ static int plan_make(struct registry *r, const struct service_policy *defaults, 
 static void replace_check(struct registry *r, struct entry *e, struct instance_spec *block,
                           struct instance_checks *checks, uint64_t now_ms)
 {
-    enum check_outcome outcome = e->pub.state == STATE_CRITICAL ? CHECK_OUTCOME_CRITICAL : CHECK_OUTCOME_PASSING;
+    enum check_outcome outcome =
+        e->pub.verdict.state == STATE_CRITICAL ? CHECK_OUTCOME_CRITICAL : CHECK_OUTCOME_PASSING;
     if (instance_n_checks(&e->pub) > 0 && !e->pub.checks->specs[0].has_tag)
         outcome = check_outcome(&e->pub.checks->states[0]);
     checks_attach(checks, block, ++r->next_epoch);

@@ -32,7 +32,7 @@ int resolved_event(struct registry *r, const struct event *ev, struct effects *o
     struct registry_change *change = service_changed(r, service_of(e), CHANGE_RESOLVED, out);
     change->instance = &e->pub;
     change->old_spec = change->new_spec = e->pub.spec;
-    change->old_state = change->new_state = e->pub.state;
+    change->old_state = change->new_state = e->pub.verdict.state;
     change->is_quiet = true;
     return 0;
 }

@@ -128,11 +128,11 @@ int registry_restore_health(struct registry *r, const struct store_record *rec, 
     int rc = effects_reserve(out, START_EFFECTS + 1, 0);
     if (rc != 0)
         return rc;
-    enum instance_state old = e->pub.state;
-    enum finding old_finding = e->pub.finding;
+    enum instance_state old = e->pub.verdict.state;
+    enum finding old_finding = e->pub.verdict.finding;
     e->pub.drains = rec->drains;
     restore_health(r, e, rec, rec->check_tags, now_ms);
-    if (e->pub.state != old || e->pub.finding != old_finding)
+    if (e->pub.verdict.state != old || e->pub.verdict.finding != old_finding)
         change_add(r, out, e, CHANGE_STATE, old);
     return entry_reconcile(r, e, NULL, now_ms, out);
 }

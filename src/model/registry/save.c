@@ -76,7 +76,7 @@ static int save_if_failed(const struct registry *r, struct instance *i, store_op
     bool awaits_retry = e->is_unsaved && e->retry_ms != 0;
     if (!awaits_retry)
         return 0;
-    if (i->state != STATE_LOST)
+    if (i->verdict.state != STATE_LOST)
         return save_instance(r, i, each, arg);
     const struct store_op op = {
         .kind = STORE_DELETE, .service = i->service->name, .id = i->spec->id, .revision = r->revision};

@@ -57,13 +57,13 @@ enum served_reason instance_own_reason(const struct instance *i);
 /* Returns whether the instance is passing or warning, and has an address. service.n_healthy counts these. */
 static inline bool instance_is_healthy(const struct instance *i)
 {
-    return instance_state_is_healthy(i->state) && !i->is_unresolved;
+    return instance_state_is_healthy(i->verdict.state) && !i->is_unresolved;
 }
 
 /* Returns whether the instance is out of service whatever its health, so that even on_empty = all omits it. */
 static inline bool instance_is_withdrawn(const struct instance *i)
 {
-    return instance_is_drained(i) || i->state == STATE_LOST || spec_is_unready(i->spec);
+    return instance_is_drained(i) || i->verdict.state == STATE_LOST || spec_is_unready(i->spec);
 }
 
 /* Returns whether the service's name has chosen the instance. */

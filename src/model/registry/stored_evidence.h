@@ -22,8 +22,8 @@ enum check_outcome {
 #define OUTCOME_BITS 3
 #define OUTCOMES_MAX 20 /* Further checks share the last outcome, which is unknown if one of them fails. */
 
-/* Every instance has two of these, so it fits in a word. If it is all zero, it is absent. */
-struct stored_evidence {
+/* It fits in a word, and is packed like the verdict that has it. If it is all zero, it is absent. */
+struct __attribute__((packed)) stored_evidence {
     uint64_t outcomes : OUTCOME_BITS *OUTCOMES_MAX; /* In the order of the checks. */
     bool is_overdue : 1;                            /* The verdict takes a silent client into account. */
     bool is_recorded : 1;                           /* Otherwise no store has it; see verdict_complete. */

@@ -148,7 +148,7 @@ bool publish_has_chosen(const void *publisher, const struct instance *i)
             name_would_have(member_list_tally(list), slot_finding(slot), instance_finding(i), instance_priority(i)))
             return true;
     }
-    if (i->finding != FINDING_SILENT)
+    if (i->verdict.finding != FINDING_SILENT)
         return false;
     /* Its peers need a name that the user has chosen. */
     const char *stated = attribute_text(i->spec, ATTRIBUTE_STATED_ID);

@@ -187,7 +187,7 @@ static bool is_in_service(member_slot slot, struct served_name name)
     if (has_address && slot_grade(slot) == GRADE_DOWN) /* Saves reading the instance. */
         return false;
     const struct instance *i = slot_member(slot)->instance;
-    if (i->is_unresolved && instance_state_is_healthy(i->state))
+    if (i->is_unresolved && instance_state_is_healthy(i->verdict.state))
         return true;
     return served_rules[instance_reason(i, name)].is_served;
 }

@@ -7,7 +7,8 @@
 member_slot pub_stated_slot(member_slot slot)
 {
     const struct instance *i = slot_member(slot)->instance;
-    bool is_silent = i->is_silent || i->state == STATE_LOST || finding_rules[i->finding].is_from_silent_client;
+    bool is_silent =
+        i->is_silent || i->verdict.state == STATE_LOST || finding_rules[i->verdict.finding].is_from_silent_client;
     bool may_be_silent = is_silent || i->drains != 0; /* A drained instance is never marked as silent. */
     uint8_t flags = slot_flags(slot) & ~MEMBER_ANY_STATE;
     flags |= may_be_silent ? MEMBER_DOWN : MEMBER_UP;

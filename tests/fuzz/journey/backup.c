@@ -44,8 +44,8 @@ static const char *difference(const struct instance *original, const struct inst
 
 static bool is_left_out(const struct instance *i)
 {
-    bool is_unready = i->state == STATE_STARTING && spec_is_unready(i->spec);
-    return i->state == STATE_LOST || is_unready || spec_is_from_consul(i->spec);
+    bool is_unready = i->verdict.state == STATE_STARTING && spec_is_unready(i->spec);
+    return i->verdict.state == STATE_LOST || is_unready || spec_is_from_consul(i->spec);
 }
 
 static void compare_instances(const struct service *s, const struct registry *restored)

@@ -117,8 +117,8 @@ static void print_change(struct registry_fixture *w, const struct effect *x)
                    instance_state_name(x->u.change.new_state));
     else if (x->u.change.kind == CHANGE_POLICY)
         buf_printf(&w->out, "%s", x->u.change.service->is_hidden ? " hidden" : "");
-    if (x->u.change.instance != NULL && finding_is_notable(x->u.change.instance->finding))
-        buf_printf(&w->out, " (%s)", finding_rules[x->u.change.instance->finding].name);
+    if (x->u.change.instance != NULL && finding_is_notable(x->u.change.instance->verdict.finding))
+        buf_printf(&w->out, " (%s)", finding_rules[x->u.change.instance->verdict.finding].name);
     char tags[CHECK_TAGS_SIZE];
     if (d != NULL && d->n_check_tags > 0)
         buf_printf(&w->out, " [%s]", spec_check_tags(d, tags));
@@ -681,8 +681,8 @@ static void dump_instance(const struct instance *i, const char *file, struct buf
 {
     char address[ADDRESS_TEXT_MAX];
     buf_printf(out, "             %s/%s %s:%u %s%s%s", i->service->name, i->spec->id, spec_address(i->spec, address),
-               i->spec->port, instance_state_name(i->state),
-               i->drains && i->state != STATE_DRAINING ? " (draining)" : "",
+               i->spec->port, instance_state_name(i->verdict.state),
+               i->drains && i->verdict.state != STATE_DRAINING ? " (draining)" : "",
                i->remote_owner != NULL        ? " of "
                : i->deadline_ms == UINT64_MAX ? " permanent"
                                               : "");
@@ -692,9 +692,9 @@ static void dump_instance(const struct instance *i, const char *file, struct buf
         buf_printf(out, " until %" PRIu64 ".%03" PRIu64, i->deadline_ms / 1000, i->deadline_ms % 1000);
     uint64_t state_end = instance_state_end_ms(i);
     if (state_end != UINT64_MAX && state_end != i->deadline_ms)
-        buf_printf(out, ", %s until %" PRIu64 ".%03" PRIu64, instance_state_name(i->state), state_end / 1000,
+        buf_printf(out, ", %s until %" PRIu64 ".%03" PRIu64, instance_state_name(i->verdict.state), state_end / 1000,
                    state_end % 1000);
-    if (i->state != STATE_PASSING && instance_is_served(i))
+    if (i->verdict.state != STATE_PASSING && instance_is_served(i))
         buf_puts(out, ", served");
     for (size_t c = 0; c < instance_n_checks(i); c++)
         buf_printf(out, "; %s: %s since %" PRIu64 ".%03" PRIu64 "%s%s", i->checks->specs[c].text,

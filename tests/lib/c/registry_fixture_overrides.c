@@ -49,7 +49,7 @@ static void print_values_in_effect(struct buf *out, const struct service *s)
     buf_printf(out, "             %s: answer %s\n", s->name, answer_mode_names[service_answer_mode(s)]);
     LIST_FOR_EACH (const struct instance, i, &s->ordered, link) {
         buf_printf(out, "             %s/%s: %s, weight %u, priority %u", s->name, i->spec->id,
-                   instance_state_name(i->state), instance_weight(i), instance_priority(i));
+                   instance_state_name(i->verdict.state), instance_weight(i), instance_priority(i));
         if (i->has_override)
             buf_puts(out, ", overridden");
         if (instance_drain_reason(i) != NULL)

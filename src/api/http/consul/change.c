@@ -25,7 +25,7 @@ static enum http_outcome respond_with_result(struct http_call *call)
  * may still be starting. */
 static bool works_on_other_host(const struct http_call *call, const struct instance *i)
 {
-    bool has_failed = i->has_passed && (i->state == STATE_CRITICAL || i->state == STATE_LOST);
+    bool has_failed = i->has_passed && (i->verdict.state == STATE_CRITICAL || i->verdict.state == STATE_LOST);
     if (!call->server->has_agent_per_host || has_failed)
         return false;
     return !consul_is_on_agent(call, i) && !consul_has_agent_address(call, i);

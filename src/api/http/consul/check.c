@@ -68,7 +68,7 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
 {
     char id[HTTP_ID_MAX];
     http_service_id(i, id);
-    if (i->drains != 0 || i->state == STATE_MAINTENANCE) {
+    if (i->drains != 0 || i->verdict.state == STATE_MAINTENANCE) {
         snprintf(out->id, sizeof(out->id), "_service_maintenance:%.512s", id);
         snprintf(out->name, sizeof(out->name), "Service Maintenance Mode");
         out->notes = "Maintenance mode is enabled for this service, but no reason was provided.";
@@ -84,7 +84,7 @@ static void fill_synthetic(const struct instance *i, struct consul_check *out)
     out->is_remote = false;
     out->status = CHECK_CRITICAL;
     bool is_doubted = instance_is_healthy(i) && instance_grade(i) == GRADE_DOUBTFUL;
-    out->output = is_doubted ? finding_rules[i->finding].text : instance_state_name(i->state);
+    out->output = is_doubted ? finding_rules[i->verdict.finding].text : instance_state_name(i->verdict.state);
     out->public_len = strlen(out->output);
 }
 

@@ -50,7 +50,8 @@ static void write_entry(struct http_call *call, struct json *j, struct instance 
     json_open(j, "Checks", '[');
     if (!consul_is_external(i)) {
         bool is_owner_down = i->remote_owner != NULL && !i->remote_owner->is_live;
-        consul_write_node_check(j, consul_node_name(call->server, i), is_owner_down && i->state == STATE_CRITICAL);
+        consul_write_node_check(j, consul_node_name(call->server, i),
+                                is_owner_down && i->verdict.state == STATE_CRITICAL);
     }
     struct consul_check check;
     const enum check_status overall = consul_served_status(call, i);

@@ -473,7 +473,7 @@ static bool is_captured_by(const struct http_call *call, const struct instance *
  * instance must get an error instead, so that it registers again. */
 static bool may_fall_back(const struct id_search *s, const struct instance *i)
 {
-    if (s->is_failure && instance_state_is_healthy(i->state))
+    if (s->is_failure && instance_state_is_healthy(i->verdict.state))
         return false;
     const struct http_ids *ids = s->call->server->ids;
     struct removal candidate = removal_of(ids, consul_client_host(s->call), i->spec);

@@ -102,7 +102,7 @@ void consul_report_conflict(const struct http_call *call, const struct instance 
 {
     struct http_server *s = call->server;
     const char *registered_by = consul_registrant_host(s, i);
-    bool has_failed = i->state == STATE_CRITICAL || i->state == STATE_LOST;
+    bool has_failed = i->verdict.state == STATE_CRITICAL || i->verdict.state == STATE_LOST;
     if (s->on_conflict == NULL || has_failed || strcmp(registered_by, consul_client_host(call)) == 0)
         return;
     char id[HTTP_ID_MAX];

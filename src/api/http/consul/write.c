@@ -115,12 +115,12 @@ static enum check_status status_if(const struct instance *i, bool is_usable)
 {
     if (!is_usable)
         return CHECK_CRITICAL;
-    return i->state == STATE_WARNING ? CHECK_WARNING : CHECK_PASSING;
+    return i->verdict.state == STATE_WARNING ? CHECK_WARNING : CHECK_PASSING;
 }
 
 enum check_status consul_own_status(const struct instance *i)
 {
-    return status_if(i, instance_state_is_healthy(i->state));
+    return status_if(i, instance_state_is_healthy(i->verdict.state));
 }
 
 static struct publish_membership membership_of(const struct http_call *call, const struct instance *i)

@@ -89,7 +89,7 @@ static void write_target(struct http_call *call, struct json *j, struct instance
     json_open(j, "labels", '{');
     json_text(j, "service", i->service->name);
     json_text(j, "__meta_rollcall_id", d->id);
-    json_text(j, "__meta_rollcall_state", instance_state_name(i->state));
+    json_text(j, "__meta_rollcall_state", instance_state_name(i->verdict.state));
     if (attribute_text(d, ATTRIBUTE_REGION) != NULL)
         json_text(j, "__meta_rollcall_region", attribute_text(d, ATTRIBUTE_REGION));
     const char *source = registry_source(call->server->deps->registry, i, source_buffer);

@@ -72,7 +72,7 @@ static bool is_renewal(const struct op *op)
     if (op_resulting_drains(op) != e->pub.drains || op_is_superseded(op))
         return false;
     if (op->cause == OP_REGISTER)
-        return e->pub.state != STATE_LOST && spec_equal(e->pub.spec, op->spec);
+        return e->pub.verdict.state != STATE_LOST && spec_equal(e->pub.spec, op->spec);
     return op->cause == OP_RENEW || op->cause == OP_REPORT;
 }
 
@@ -100,7 +100,7 @@ static bool keeps_owner(const struct op *op, uint64_t now_ms)
         return false;
     if (op->must_take_over || op->cause == OP_REPORT)
         return false;
-    enum instance_state state = instance_stored_state(i);
+    enum instance_state state = i->stored.state;
     if (state == STATE_LOST)
         return false;
     bool is_cooling_down = i->checks != NULL && now_ms < i->checks->movable_ms;
@@ -375,7 +375,7 @@ static bool commit_put(struct registry *r, struct op *op, const struct store_upd
 static bool commit_renewal(struct registry *r, struct op *op, const struct store_update *update, struct effects *out)
 {
     struct entry *e = op->entry;
-    enum instance_state state = e->pub.state; /* The write repeats the stored state, so an overlay remains. */
+    enum instance_state state = e->pub.verdict.state; /* The write repeats the stored state, so an overlay remains. */
     revision_advance(r, update->revision);
     change_add(r, out, e, CHANGE_STATE, state);
     if (r->is_paused)

@@ -86,7 +86,7 @@ static void start_local_lease(struct registry *r, const struct replica_update *c
     struct verdict v = verdict_complete(&e->pub, record_verdict(rec));
     e->pub.deadline_ms = lease_end(r, e, now_ms);
     overdue_restore(e, v, now_ms);
-    bool is_newly_owned = e->pub.remote_owner != NULL || e->pub.state == STATE_NONE;
+    bool is_newly_owned = e->pub.remote_owner != NULL || e->pub.verdict.state == STATE_NONE;
     if (!is_newly_owned)
         return;
     if (has_failed_with_node(rec)) {
@@ -127,12 +127,9 @@ static void set_overlay(struct registry *r, struct entry *e, struct verdict v)
 {
     const struct verdict stored = instance_stored_verdict(&e->pub);
     entry_set_verdict(r, e, v);
-    bool is_stored = e->pub.state == stored.state && e->pub.finding == stored.finding;
-    e->pub.overlaid = is_stored ? STATE_NONE : stored.state;
-    e->pub.stored_finding = stored.finding;
-    e->pub.stored_evidence = stored.evidence;
-    if (is_stored)
-        e->pub.evidence = stored.evidence;
+    e->pub.stored = stored;
+    if (verdict_equal(e->pub.verdict, stored))
+        e->pub.verdict = stored;
 }
 
 /* Returns whether another node may have acknowledged a renewal of this node's lease with the write (rule 2). A resync
@@ -149,8 +146,8 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
 {
     struct entry *e = c->entry;
     struct instance_spec *old_spec = e->pub.spec;
-    enum instance_state old = e->pub.state;
-    const struct verdict known = {old, verdict_of(old, e->pub.finding).finding, e->pub.evidence};
+    enum instance_state old = e->pub.verdict.state;
+    const struct verdict known = verdict_fitted(e->pub.verdict);
     const struct verdict failure = instance_known_failure(&e->pub);
     update_spec(r, c, now_ms);
     change_owner(r, c, now_ms);
@@ -168,7 +165,7 @@ static void update_instance(struct registry *r, const struct replica_update *c, 
     struct registry_change *change = change_add(r, out, e, c->kind, old);
     change->old_spec = old_spec;
     change->reason = c->rec->health_reason;
-    change->has_new_finding = e->pub.finding != known.finding;
+    change->has_new_finding = e->pub.verdict.finding != known.finding;
 }
 
 /* Returns whether the record leaves nothing in the store: neither an instance nor a re-registration block. */
@@ -207,7 +204,7 @@ static void count_write(struct registry *r, const struct replica_update *c, uint
     const struct store_record *rec = c->rec;
     if (rec->spec == NULL)
         return;
-    bool has_new_state = instance_stored_state(i) != STATE_LOST && !repeats_verdict(i, rec);
+    bool has_new_state = i->stored.state != STATE_LOST && !repeats_verdict(i, rec);
     if (c->kind == CHANGE_STATE && !has_new_state && rec->drains == i->drains)
         return;
     if (rec->actor != NULL)
@@ -257,8 +254,8 @@ static bool is_state_probed(const struct instance *i)
             return false;
     }
     if (worst == CHECK_CRITICAL)
-        return i->state == STATE_CRITICAL;
-    return i->state == (worst == CHECK_WARNING ? STATE_WARNING : STATE_PASSING);
+        return i->verdict.state == STATE_CRITICAL;
+    return i->verdict.state == (worst == CHECK_WARNING ? STATE_WARNING : STATE_PASSING);
 }
 
 /* Returns whether a write that leaves the spec as it is has no news of the instance's health, so that the overlay and a
@@ -266,8 +263,9 @@ static bool is_state_probed(const struct instance *i)
  * this node missed while it was probing the instance itself. */
 static bool outlasts_write(const struct registry *r, const struct instance *i, const struct store_record *rec)
 {
-    enum instance_state stored = instance_stored_state(i);
-    bool follows_checks = i->state <= STATE_CRITICAL && stored <= STATE_CRITICAL && rec->state <= STATE_CRITICAL;
+    enum instance_state stored = i->stored.state;
+    bool follows_checks =
+        i->verdict.state <= STATE_CRITICAL && stored <= STATE_CRITICAL && rec->state <= STATE_CRITICAL;
     if (instance_n_checks(i) == 0 || !follows_checks || has_failed_with_node(rec))
         return false;
     bool is_repeated = repeats_verdict(i, rec);
@@ -276,7 +274,7 @@ static bool outlasts_write(const struct registry *r, const struct instance *i, c
     if (is_repeated)
         return true;
     bool was_missed = r->is_paused && !rec->is_from_feed;
-    return was_missed && rec->state != i->state && is_state_probed(i);
+    return was_missed && rec->state != i->verdict.state && is_state_probed(i);
 }
 
 /* Allocates everything needed to apply a replicated write. On ERR_NOMEM nothing changes. */
@@ -290,7 +288,7 @@ static int update_prepare(struct registry *r, struct entry *e, const struct stor
     out->kind = change_kind_between(i->spec, rec->spec);
     out->keeps_results = out->kind == CHANGE_STATE && outlasts_write(r, i, rec);
     bool is_new_spec = out->kind == CHANGE_REGISTERED || out->kind == CHANGE_REPLACED;
-    bool is_revived = i->state == STATE_LOST && rec->state != STATE_LOST;
+    bool is_revived = i->verdict.state == STATE_LOST && rec->state != STATE_LOST;
     bool needs_lease = is_new_spec || is_revived || i->remote_owner != NULL;
     out->starts_lease = rec->remote_owner == NULL && needs_lease;
     int rc = hosts_prepare(r, &out->entry->pub, rec->spec);
@@ -426,8 +424,8 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
         i->service->check_changes++;
         return 0;
     }
-    enum instance_state old = i->state;
-    enum finding old_finding = i->finding;
+    enum instance_state old = i->verdict.state;
+    enum finding old_finding = i->verdict.finding;
     if (finding_rules[old_finding].is_from_silent_client && ev->u.overlay.finding <= FINDING_UNSTEADY &&
         i->remote_owner == NULL)
         (void)overdue_restart(entry_of(i), now_ms);
@@ -436,7 +434,7 @@ int overlay_event(struct registry *r, const struct event *ev, uint64_t now_ms, s
         overdue_restore(entry_of(i), instance_own_verdict(i), now_ms);
         entry_arm(r, entry_of(i), now_ms);
     }
-    change_add_local(r, out, entry_of(i), CHANGE_STATE, old)->has_new_finding = i->finding != old_finding;
+    change_add_local(r, out, entry_of(i), CHANGE_STATE, old)->has_new_finding = i->verdict.finding != old_finding;
     return 0;
 }
 
@@ -478,7 +476,7 @@ int stand_in_event(struct registry *r, const struct event *ev, uint64_t now_ms, 
     /* Only the probe scheduler needs this change, so it gets no revision. */
     uint64_t revision = i->revision;
     uint64_t service_revision = i->service->revision;
-    change_add(r, out, entry_of(i), CHANGE_STATE, i->state)->is_quiet = true;
+    change_add(r, out, entry_of(i), CHANGE_STATE, i->verdict.state)->is_quiet = true;
     i->revision = revision;
     i->service->revision = service_revision;
     return 0;

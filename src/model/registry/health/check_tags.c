@@ -130,7 +130,7 @@ static const char *tags_to_write(const struct entry *e, const char *granted, uin
 {
     const struct instance_spec *spec = e->pub.spec;
     check_tags_add_borrowed(e, spec, strcpy(buffer, granted));
-    bool may_be_stranger = e->pub.finding == FINDING_VACANT || e->pub.finding == FINDING_GONE;
+    bool may_be_stranger = e->pub.verdict.finding == FINDING_VACANT || e->pub.verdict.finding == FINDING_GONE;
     if (!may_be_stranger && !quota_postpones_recovery(e, now_ms))
         return buffer;
     for (size_t k = spec_n_registered_tags(spec); k < spec->n_tags; k++)

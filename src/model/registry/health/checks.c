@@ -102,9 +102,9 @@ void silent_note_reply(struct instance *i, uint64_t now_ms)
 enum check_outcome instance_check_outcome(const struct instance *i, size_t k)
 {
     if (k >= instance_n_checks(i))
-        return certain_outcome(i->evidence, k);
+        return certain_outcome(i->verdict.evidence, k);
     const struct check_state *c = &i->checks->states[k];
-    return i->remote_owner == NULL || check_has_results(c) ? check_outcome(c) : certain_outcome(i->evidence, k);
+    return i->remote_owner == NULL || check_has_results(c) ? check_outcome(c) : certain_outcome(i->verdict.evidence, k);
 }
 
 /* ── deadlines ── */
@@ -120,7 +120,7 @@ uint64_t checks_due_ms(const struct entry *e)
 void remove_postpone(struct entry *e, uint64_t now_ms)
 {
     struct instance *i = &e->pub;
-    if (i->state == STATE_CRITICAL && i->checks != NULL && instance_is_named(i))
+    if (i->verdict.state == STATE_CRITICAL && i->checks != NULL && instance_is_named(i))
         i->checks->named_ms = now_ms;
 }
 

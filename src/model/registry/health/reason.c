@@ -61,8 +61,10 @@ char *change_health_reason(const struct registry_change *change, char out[CHECKS
 {
     const struct instance *i = change->instance;
     bool has_only_remote_checks = i->remote_owner != NULL && instance_n_checks(i) == 0;
-    bool has_remote_finding = has_only_remote_checks && finding_is_notable(i->finding) && !spec_is_bound(i->spec);
-    bool is_from_overlay = i->overlaid == STATE_CRITICAL || finding_rules[i->finding].is_from_silent_client;
+    bool has_remote_finding =
+        has_only_remote_checks && finding_is_notable(i->verdict.finding) && !spec_is_bound(i->spec);
+    bool hides_failure = instance_is_overlaid(i) && i->stored.state == STATE_CRITICAL;
+    bool is_from_overlay = hides_failure || finding_rules[i->verdict.finding].is_from_silent_client;
     bool is_unexplained = is_from_overlay && !instance_is_overdue(i) && !is_critical(i->checks, find_worst(i->checks));
     if (change->reason != NULL)
         snprintf(out, CHECKS_REASON_MAX, "%s", change->reason);
@@ -70,14 +72,14 @@ char *change_health_reason(const struct registry_change *change, char out[CHECKS
         snprintf(out, CHECKS_REASON_MAX, NODE_DOWN_REASON);
     else if (instance_has_lost_address(i, i->spec))
         snprintf(out, CHECKS_REASON_MAX, LOST_ADDRESS_REASON);
-    else if (i->finding == FINDING_SUSPECTED || has_remote_finding)
-        snprintf(out, CHECKS_REASON_MAX, "%s", finding_rules[i->finding].text);
+    else if (i->verdict.finding == FINDING_SUSPECTED || has_remote_finding)
+        snprintf(out, CHECKS_REASON_MAX, "%s", finding_rules[i->verdict.finding].text);
     else if (has_only_remote_checks && i->remote_owner->unreachable_ms != 0)
         snprintf(out, CHECKS_REASON_MAX, "node %.100s is unreachable", i->remote_owner->name);
     else if (has_only_remote_checks)
         snprintf(out, CHECKS_REASON_MAX, "reported by node %.100s", i->remote_owner->name);
-    else if (is_unexplained || i->finding == FINDING_GONE) /* The checks may pass, in the latter case at a stranger. */
-        snprintf(out, CHECKS_REASON_MAX, "%s", finding_rules[i->finding].text);
+    else if (is_unexplained || i->verdict.finding == FINDING_GONE) /* The checks may pass, if gone at another host. */
+        snprintf(out, CHECKS_REASON_MAX, "%s", finding_rules[i->verdict.finding].text);
     else
         (void)checks_reason(i->checks, out);
     return out;

@@ -28,7 +28,7 @@ static void contest_check(struct check_state *c, const struct check_spec *check,
 static bool is_promotion(const struct instance *gainer, const char *tag)
 {
     int check = check_tags_find_check(gainer, tag);
-    return check >= 0 && stored_outcome(gainer->stored_evidence, (size_t)check) != CHECK_OUTCOME_NONE;
+    return check >= 0 && stored_outcome(gainer->stored.evidence, (size_t)check) != CHECK_OUTCOME_NONE;
 }
 
 /* Contests the tag's other holders. Every node sees the gain, and handles the holders that it owns. The scheduler also

@@ -77,7 +77,7 @@ struct verdict verdict_build(const struct instance *i, const struct instance_spe
 {
     struct verdict v = {.finding = grade_instance(ev), .evidence = ev->checks};
     v.evidence.is_overdue = ev->is_silent && v.finding > FINDING_UNSTEADY;
-    if (v.evidence.is_overdue || i->stored_evidence.is_overdue) /* This needs a record even without checks. */
+    if (v.evidence.is_overdue || i->stored.evidence.is_overdue) /* This needs a record even without checks. */
         v.evidence.is_recorded = true;
     if (instance_has_lost_address(i, spec))
         v = verdict_in_state(v, STATE_CRITICAL);
@@ -128,12 +128,12 @@ static bool is_recovery(enum instance_state from, enum instance_state to)
 
 struct verdict entry_desired_verdict(const struct entry *e, uint64_t now_ms)
 {
-    if (e->pub.state == STATE_LOST)
+    if (e->pub.verdict.state == STATE_LOST)
         return plain_verdict(STATE_LOST);
     const struct verdict health = entry_health(e, now_ms);
     if (e->pub.drains != 0)
         return verdict_in_state(health, STATE_DRAINING);
-    if (is_recovery(instance_stored_state(&e->pub), health.state) && quota_postpones_recovery(e, now_ms))
+    if (is_recovery(e->pub.stored.state, health.state) && quota_postpones_recovery(e, now_ms))
         return instance_stored_verdict(&e->pub);
     return health;
 }
@@ -152,10 +152,10 @@ static bool has_new_evidence(const struct instance *i, struct stored_evidence ev
     if (!evidence.is_recorded)
         return false;
     for (size_t k = 0; k < instance_n_checks(i); k++)
-        if (stored_outcome(evidence, k) != certain_outcome(i->stored_evidence, k) &&
+        if (stored_outcome(evidence, k) != certain_outcome(i->stored.evidence, k) &&
             deserves_own_write(i->checks, k, now_ms))
             return true;
-    return evidence.is_overdue != i->stored_evidence.is_overdue;
+    return evidence.is_overdue != i->stored.evidence.is_overdue;
 }
 
 bool verdict_needs_write(const struct entry *e, struct verdict v, uint64_t now_ms)

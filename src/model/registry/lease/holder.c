@@ -78,12 +78,12 @@ bool renewal_is_foreign(const struct entry *e, const char *holder, const struct 
 static bool is_abandoned(const struct entry *e)
 {
     const struct instance *i = &e->pub;
-    if (i->state == STATE_LOST || registrant_is_revoked(i))
+    if (i->verdict.state == STATE_LOST || registrant_is_revoked(i))
         return true;
     if (holder_of(e) == NULL) /* The server could not notice the end of its client. */
         return false;
     bool is_stopping = (i->drains & DRAIN_STOPPING) != 0;
-    bool is_overdue = instance_is_overdue(i) || i->evidence.is_overdue;
+    bool is_overdue = instance_is_overdue(i) || i->verdict.evidence.is_overdue;
     return is_stopping || i->is_silent || is_overdue;
 }
 
@@ -95,9 +95,9 @@ bool holder_may_return(const struct entry *e)
 /* If the host was only paused, its client takes an exact ID back. One that has only stated the ID does not. */
 static bool seems_dead(const struct instance *i)
 {
-    if (i->finding == FINDING_SUSPECTED)
+    if (i->verdict.finding == FINDING_SUSPECTED)
         return true;
-    bool may_be_needed = i->finding == FINDING_UNPROBED && instance_is_named(i);
+    bool may_be_needed = i->verdict.finding == FINDING_UNPROBED && instance_is_named(i);
     return is_abandoned(const_entry_of(i)) && instance_grade(i) >= GRADE_LAST_RESORT && !may_be_needed;
 }
 

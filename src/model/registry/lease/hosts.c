@@ -189,15 +189,15 @@ void hosts_set_spec(struct registry *r, struct instance *i, const struct instanc
         client = client_get(r, i->spec);
     if (i->kept == NULL)
         return;
-    count_instance(r, i->service, (struct contribution){client, i->spec, i->state}, 1);
-    count_instance(r, i->service, (struct contribution){i->kept->client, old, i->state}, -1);
+    count_instance(r, i->service, (struct contribution){client, i->spec, i->verdict.state}, 1);
+    count_instance(r, i->service, (struct contribution){i->kept->client, old, i->verdict.state}, -1);
     set_client(&r->hosts, i, client);
     host_claim_update(r, i);
 }
 
 void hosts_set_state(struct registry *r, const struct instance *i, enum instance_state old)
 {
-    count_instance(r, i->service, (struct contribution){instance_client(i), i->spec, i->state}, 1);
+    count_instance(r, i->service, (struct contribution){instance_client(i), i->spec, i->verdict.state}, 1);
     count_instance(r, i->service, (struct contribution){instance_client(i), i->spec, old}, -1);
     host_claim_update(r, i);
 }

@@ -61,6 +61,6 @@ void entry_extend_after_pause(struct registry *r, struct entry *e, struct effect
         lease_changed(out, e, old_ms);
     }
     overdue_extend(e, r->resumed_ms);
-    if (e->pub.state != STATE_CRITICAL) /* A critical instance needs a REPORT to return to service. */
+    if (e->pub.verdict.state != STATE_CRITICAL) /* A critical instance needs a REPORT to return to service. */
         extend_ttl_checks(r, e);
 }

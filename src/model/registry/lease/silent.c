@@ -38,9 +38,9 @@ uint64_t silent_due_ms(const struct entry *e)
     const struct instance_spec *d = e->pub.spec;
     if (!spec_has_keeper(d) || e->pub.is_silent)
         return UINT64_MAX;
-    if (e->pub.state == STATE_LOST || e->pub.drains != 0)
+    if (e->pub.verdict.state == STATE_LOST || e->pub.drains != 0)
         return UINT64_MAX;
-    bool is_overlaid = e->pub.state == STATE_CRITICAL && e->pub.overlaid != STATE_NONE;
+    bool is_overlaid = e->pub.verdict.state == STATE_CRITICAL && instance_is_overlaid(&e->pub);
     if (is_overlaid) /* A write would end the overlay, and serve the instance again. */
         return UINT64_MAX;
     if (instance_is_overdue(&e->pub)) /* The overlay has found that during an outage. */
@@ -202,12 +202,12 @@ static bool is_supported(const struct instance *i, bool is_blind, uint64_t now_m
     enum grade grade = instance_grade(i);
     if (!is_silent(i, now_ms))
         return false;
-    if (is_blind && grade != GRADE_DOWN && finding_rules[i->finding].is_from_silent_client)
+    if (is_blind && grade != GRADE_DOWN && finding_rules[i->verdict.finding].is_from_silent_client)
         return true;       /* Its names may need it in a moment, when the others count as silent too. */
     if (grade == GRADE_UP) /* Without a check, it only waits for its new grade to be stored. */
         return spec_is_checked_by_server(i->spec, i->service->policy.check);
     bool is_udp = i->spec->port != 0 && !spec_may_accept_tcp(i->spec);
-    if (is_udp && i->finding == FINDING_UNPROBED)
+    if (is_udp && i->verdict.finding == FINDING_UNPROBED)
         return has_cut_off_host(i) && instance_is_named(i);
     return grade == GRADE_DOUBTFUL && instance_is_named(i);
 }
@@ -216,7 +216,7 @@ static bool is_supported(const struct instance *i, bool is_blind, uint64_t now_m
  * from expiring. */
 static bool is_silent_in_overlay(const struct instance *i)
 {
-    if (!instance_is_overdue(i) || i->overlaid == STATE_NONE)
+    if (!instance_is_overdue(i) || !instance_is_overlaid(i))
         return false;
     return spec_has_keeper(i->spec);
 }
@@ -225,7 +225,7 @@ void silent_review(const struct registry *r, struct entry *e, uint64_t now_ms)
 {
     struct instance *i = &e->pub;
     struct instance_checks *c = i->checks;
-    if (i->remote_owner != NULL || i->state == STATE_LOST)
+    if (i->remote_owner != NULL || i->verdict.state == STATE_LOST)
         return;
     bool is_unstored = !i->is_silent && is_silent_in_overlay(i);
     if (!i->is_silent && !is_unstored)
@@ -241,7 +241,7 @@ void silent_extend_lease(struct entry *e, uint64_t now_ms, struct effects *out)
 {
     struct instance *i = &e->pub;
     uint64_t old_ms = i->deadline_ms;
-    bool is_expiring = old_ms <= now_ms && i->state != STATE_LOST;
+    bool is_expiring = old_ms <= now_ms && i->verdict.state != STATE_LOST;
     if (!is_expiring || i->checks == NULL || i->checks->supported_ms == 0)
         return;
     uint64_t end_ms = i->checks->supported_ms + i->spec->lease_ms;

@@ -19,10 +19,10 @@
 
 uint64_t instance_state_end_ms(const struct instance *i)
 {
-    if (i->state == STATE_LOST)
+    if (i->verdict.state == STATE_LOST)
         return instance_end_ms(i);
     bool has_local_checks = i->checks != NULL && i->remote_owner == NULL;
-    if (i->state == STATE_SUPPRESSED && has_local_checks)
+    if (i->verdict.state == STATE_SUPPRESSED && has_local_checks)
         return i->checks->suppressed_until_ms;
     return UINT64_MAX;
 }
@@ -32,9 +32,9 @@ uint64_t instance_state_end_ms(const struct instance *i)
 static uint64_t timeout_ms(const struct entry *e, uint64_t now_ms)
 {
     uint64_t end_ms = instance_state_end_ms(&e->pub);
-    if (e->pub.state != STATE_LOST && quota_postpones_recovery(e, now_ms))
+    if (e->pub.verdict.state != STATE_LOST && quota_postpones_recovery(e, now_ms))
         end_ms = now_ms + RETRY_MS;
-    if (e->pub.state == STATE_LOST) /* A failed delete waits for its retry. */
+    if (e->pub.verdict.state == STATE_LOST) /* A failed delete waits for its retry. */
         end_ms = MAX(end_ms, (uint64_t)e->retry_ms);
     else
         end_ms = MIN(end_ms, instance_end_ms(&e->pub));

@@ -18,9 +18,9 @@
 /* A silent instance keeps its grade for some seconds, in which the end of the drain would return it to DNS. */
 static bool is_abandoned(const struct instance *i)
 {
-    if (i->drains != 0 || i->state == STATE_LOST)
+    if (i->drains != 0 || i->verdict.state == STATE_LOST)
         return true;
-    bool is_up = finding_rules[i->stored_finding].grade == GRADE_UP;
+    bool is_up = finding_rules[i->stored.finding].grade == GRADE_UP;
     return i->is_silent && (!is_up || spec_is_checked_by_server(i->spec, i->service->policy.check));
 }
 
@@ -131,7 +131,7 @@ int override_refresh(struct registry *r, struct entry *e, const struct actor *ac
     int rc = effects_reserve(out, 1, 0);
     if (rc != 0)
         return rc;
-    enum instance_state old_state = e->pub.state;
+    enum instance_state old_state = e->pub.verdict.state;
     bool was_drained = e->pub.is_host_drained;
     override_update_flags(r, e);
     bool has_drain_changed = was_drained != e->pub.is_host_drained;

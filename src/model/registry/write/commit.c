@@ -130,8 +130,8 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
         return;
     }
     struct instance_spec *old_spec = e->pub.spec;
-    enum instance_state old_state = e->pub.state;
-    enum finding old_finding = e->pub.finding;
+    enum instance_state old_state = e->pub.verdict.state;
+    enum finding old_finding = e->pub.verdict.finding;
     enum change_kind kind = change_kind_between(old_spec, op->spec);
     hosts_note_endpoint(r, old_spec, op->spec, &op->actor, now_ms);
     install_put(r, op, now_ms);
@@ -145,7 +145,7 @@ void put_apply(struct registry *r, struct op *op, const struct store_update *upd
     revision_advance(r, update->revision);
     struct registry_change *change = change_add(r, out, e, kind, old_state);
     change->old_spec = old_spec;
-    change->has_new_finding = e->pub.finding != old_finding;
+    change->has_new_finding = e->pub.verdict.finding != old_finding;
     count_put(r, op, kind, old_state);
     reply_registered(r, op, out);
 }
@@ -158,7 +158,7 @@ static void delete_failed(struct registry *r, struct op *op, const struct store_
                           struct effects *out)
 {
     struct entry *e = op->entry;
-    enum instance_state old = e->pub.state;
+    enum instance_state old = e->pub.verdict.state;
     if (op->cause == OP_DEREGISTER) {
         reply_unwritten(r, op, update, "change", out);
         return;
@@ -258,15 +258,15 @@ static void change_state(struct registry *r, const struct op *op, uint64_t revis
                          struct effects *out)
 {
     struct entry *e = op->entry;
-    enum instance_state old = e->pub.state;
+    enum instance_state old = e->pub.verdict.state;
     struct instance_spec *old_spec = e->pub.spec;
-    bool has_new_state = op->verdict.state != old || e->pub.overlaid != STATE_NONE || op->drains != e->pub.drains;
-    bool has_new_finding = op->verdict.finding != e->pub.finding;
+    bool has_new_state = op->verdict.state != old || instance_is_overlaid(&e->pub) || op->drains != e->pub.drains;
+    bool has_new_finding = op->verdict.finding != e->pub.verdict.finding;
     bool has_new_tags = op->spec != NULL;
     if (old == STATE_MAINTENANCE && verdict_equal(op->verdict, instance_stored_verdict(&e->pub)))
         has_new_state = has_new_finding = false; /* They differ only because the drain of the host hides them. */
     bool is_visible = has_new_state || has_new_finding || has_new_tags;
-    if (!is_visible && !stored_evidence_is_new(op->verdict.evidence, e->pub.stored_evidence))
+    if (!is_visible && !stored_evidence_is_new(op->verdict.evidence, e->pub.stored.evidence))
         return;
     if (has_new_tags)
         check_tags_install(r, e, op->spec, now_ms);

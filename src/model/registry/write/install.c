@@ -221,7 +221,7 @@ static void uninstall(struct registry *r, struct entry *e)
 
 void entry_unregister(struct registry *r, struct entry *e, enum change_kind kind, struct effects *out)
 {
-    enum instance_state old = e->pub.state;
+    enum instance_state old = e->pub.verdict.state;
     struct instance_spec *spec = e->pub.spec;
     uninstall(r, e);
     struct registry_change *change = change_add(r, out, e, kind, old);

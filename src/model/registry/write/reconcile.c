@@ -158,7 +158,7 @@ static bool needs_state_write(const struct entry *e, uint64_t now_ms)
 static bool find_due_change(const struct entry *e, uint64_t now_ms, enum op_cause *cause)
 {
     bool may_retry = e->retry_ms <= now_ms;
-    bool awaits_delete_retry = e->pub.state == STATE_LOST && !may_retry;
+    bool awaits_delete_retry = e->pub.verdict.state == STATE_LOST && !may_retry;
     if (instance_end_ms(&e->pub) <= now_ms && !awaits_delete_retry)
         *cause = OP_EXPIRE;
     else if (may_retry && remove_due_ms(e) <= now_ms)

@@ -123,7 +123,7 @@ static bool has_pending_removal(const struct entry *e)
  * requests, to consult the cluster, or to write the instance again. */
 static bool can_renew_at_once(const struct registry *r, const struct entry *e)
 {
-    if (!entry_is_registered(e) || e->pub.state == STATE_LOST || e->pub.is_silent)
+    if (!entry_is_registered(e) || e->pub.verdict.state == STATE_LOST || e->pub.is_silent)
         return false;
     bool needs_cluster = e->pub.remote_owner != NULL || e->is_delete_in_doubt || r->is_paused;
     if (needs_cluster)

@@ -28,7 +28,7 @@ static void write_drains(struct registry *r, struct op *op, uint64_t now_ms, str
 {
     struct entry *e = op->entry;
     op->drains = op_resulting_drains(op);
-    if (e->pub.state == STATE_LOST)
+    if (e->pub.verdict.state == STATE_LOST)
         op->verdict = plain_verdict(STATE_LOST);
     else if (op->drains != 0)
         op->verdict = verdict_in_state(entry_health(e, now_ms), STATE_DRAINING);
@@ -127,7 +127,7 @@ static bool repeats_static(const struct registry *r, const struct entry *e, cons
  * a lost one may be about to be deleted. */
 static bool repeats_stored(const struct entry *e, const struct instance_spec *spec)
 {
-    if (!entry_is_registered(e) || e->is_static || e->pub.state == STATE_LOST)
+    if (!entry_is_registered(e) || e->is_static || e->pub.verdict.state == STATE_LOST)
         return false;
     return spec_equal(e->pub.spec, spec);
 }
@@ -192,7 +192,7 @@ static int renew_start(struct registry *r, struct op *op, uint64_t now_ms, struc
         int rc = silent_unmark(e, &op->spec);
         return rc != 0 ? rc : put_start(r, op, now_ms, out);
     }
-    if (e->pub.state == STATE_LOST) {
+    if (e->pub.verdict.state == STATE_LOST) {
         if (static_check_write(r, e, &x) != 0) /* The instance will be restored from its service file. */
             return reject(r, op, &x, out);
         return put_rewrite(r, op, now_ms, out); /* A delete with an unknown outcome may still be in flight. */

@@ -112,7 +112,7 @@ static const struct store_update committed = {.kind = UPDATE_DONE};
 static int install(struct registry *r, struct entry *e, struct instance_spec *spec, struct op *op, uint64_t now_ms,
                    struct effects *out)
 {
-    bool is_unchanged = entry_is_registered(e) && e->pub.state != STATE_LOST && spec_equal(e->pub.spec, spec);
+    bool is_unchanged = entry_is_registered(e) && e->pub.verdict.state != STATE_LOST && spec_equal(e->pub.spec, spec);
     if (!is_unchanged) {
         op->spec = spec_ref(spec);
         int rc = put_prepare(r, op, now_ms);

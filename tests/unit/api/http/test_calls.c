@@ -237,12 +237,12 @@ static void ttl_expiry_and_removal_match_consul(void **state)
                    "{\"Name\":\"web\",\"ID\":\"w\",\"Port\":80,\"Check\":{\"TTL\":\"10s\",\"Status\":\"passing\","
                    "\"DeregisterCriticalServiceAfter\":\"1m\"}}"),
         200);
-    assert_int_equal(sole_instance(&f, "web")->state, STATE_PASSING);
+    assert_int_equal(sole_instance(&f, "web")->verdict.state, STATE_PASSING);
     http_advance(&f, 9000);
     assert_int_equal(http_fetch(&f, "PUT /v1/agent/check/warn/service:w?note=slow", ""), 200);
-    assert_int_equal(sole_instance(&f, "web")->state, STATE_WARNING);
+    assert_int_equal(sole_instance(&f, "web")->verdict.state, STATE_WARNING);
     http_advance(&f, 11000);
-    assert_int_equal(sole_instance(&f, "web")->state, STATE_CRITICAL);
+    assert_int_equal(sole_instance(&f, "web")->verdict.state, STATE_CRITICAL);
     http_advance(&f, 58000);
     assert_int_equal(http_fetch(&f, "PUT /v1/agent/check/pass/service:w", ""), 200);
     http_advance(&f, 71000);
@@ -337,7 +337,7 @@ static void reusing_an_id_leaves_its_holder_intact(void **state)
                                    "{\"Name\":\"api\",\"Check\":{\"TTL\":\"9s\",\"CheckID\":\"service:x\"}}"),
                      200);
     assert_int_equal(http_fetch_as(&f, "12345678", "PUT /v1/agent/check/pass/service:x", ""), 200);
-    assert_int_equal(sole_instance(&f, "db")->state, STATE_PASSING);
+    assert_int_equal(sole_instance(&f, "db")->verdict.state, STATE_PASSING);
     assert_int_equal(http_fetch_as(&f, "12345678", "PUT /v1/agent/service/deregister/x", ""), 200);
     assert_int_equal(http_fetch_as(&f, "87654321", REGISTER, api), 200);
     http_fixture_fini(&f);

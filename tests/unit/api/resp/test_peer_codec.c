@@ -135,7 +135,7 @@ static void replies_carry_request_number(void **state)
                      &(struct proxy_request){
                          .service = "web", .id = "a", .report = {.status = CHECK_WARNING, .note = "4 \"ms\"\n"}});
     assert_int_equal(a.error.code, 0);
-    assert_int_equal(registry_instance(registry_service(f.registry, "web"), "a")->state, STATE_WARNING);
+    assert_int_equal(registry_instance(registry_service(f.registry, "web"), "a")->verdict.state, STATE_WARNING);
     a = send_request(0, &(struct proxy_request){.service = "web", .id = "none"});
     assert_int_equal(a.error.code, ERR_NOLEASE);
     a = send_request(1, &(struct proxy_request){.service = "we b", .id = "a"});

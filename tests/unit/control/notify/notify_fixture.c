@@ -257,7 +257,7 @@ static void load_instances(struct notify_fixture *f, struct notify_node *node)
                                                   .old_spec = i->spec,
                                                   .new_spec = i->spec,
                                                   .old_state = STATE_NONE,
-                                                  .new_state = i->state,
+                                                  .new_state = i->verdict.state,
                                                   .is_quiet = true,
                                                   .revision = i->revision}};
             alert_tracker_change(node->events, &x.u.change, notify_now(f).wall_us);

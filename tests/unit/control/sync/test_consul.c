@@ -645,7 +645,7 @@ static void state_is_that_of_the_first_worst_check(void **state)
     start(consul.import);
     for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
         list(rows[i].listing);
-        assert_string_equal(instance_state_name(imported(1)->state), rows[i].status);
+        assert_string_equal(instance_state_name(imported(1)->verdict.state), rows[i].status);
         assert_string_equal(cstr_or_empty(spec_meta(imported(1)->spec, META_OUTPUT "1")), rows[i].output);
     }
 }

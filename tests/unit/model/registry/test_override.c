@@ -211,7 +211,7 @@ static void assert_host_has(const char *text, const char *ids)
     LIST_FOR_EACH (const struct instance, i, &registry_service(f.registry, "web")->ordered, link) {
         if (override_host_has(&host, i))
             strcat(listed, i->spec->id);
-        if (i->state == STATE_MAINTENANCE && strcmp(instance_drain_reason(i), "why") == 0)
+        if (i->verdict.state == STATE_MAINTENANCE && strcmp(instance_drain_reason(i), "why") == 0)
             strcat(drained, i->spec->id);
     }
     run("host %s reset=yes", text);
@@ -300,13 +300,13 @@ static void drain_follows_the_addresses_of_a_host_name(void **state)
     run("host 10.0.5.1");
     assert_null(instance_drain_reason(instance("a")));
     resolve("a", 1, 0);
-    assert_int_equal(instance("a")->state, STATE_MAINTENANCE);
+    assert_int_equal(instance("a")->verdict.state, STATE_MAINTENANCE);
     resolve("a", 0, 1);
-    assert_int_equal(instance("a")->state, STATE_PASSING);
+    assert_int_equal(instance("a")->verdict.state, STATE_PASSING);
     run("register web a 10.0.5.1 80");
-    assert_int_equal(instance("a")->state, STATE_MAINTENANCE);
+    assert_int_equal(instance("a")->verdict.state, STATE_MAINTENANCE);
     run("register web a 10.0.5.2 80");
-    assert_int_equal(instance("a")->state, STATE_PASSING);
+    assert_int_equal(instance("a")->verdict.state, STATE_PASSING);
 }
 
 /* ── applying later ── */
@@ -347,7 +347,7 @@ static void several_changes_are_applied_together(void **state)
     run("replicate web other 10.0.0.3 80 owner=north");
     replicate("host/10.0.0.1", "reason disk");
     replicate("host/10.0.0.2", "");
-    assert_int_equal(instance("i1")->state, STATE_PASSING);
+    assert_int_equal(instance("i1")->verdict.state, STATE_PASSING);
     assert_int_equal(apply_with_little_memory(), 40);
     assert_int_equal(registry_service(f.registry, "web")->by_state[STATE_MAINTENANCE], 40);
 

@@ -338,7 +338,7 @@ static void run_large(const char *line)
 
 static enum instance_state state_of(const char *id)
 {
-    return registry_find(f.registry, "web", id)->state;
+    return registry_find(f.registry, "web", id)->verdict.state;
 }
 
 static const char *check_tags_of(const char *id)

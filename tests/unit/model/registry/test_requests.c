@@ -86,7 +86,7 @@ static void only_a_token_makes_an_actor_named(void **state)
 static void assert_drained_by(const char *line, const char *token)
 {
     run(line);
-    assert_int_equal(instance("a")->state, STATE_DRAINING);
+    assert_int_equal(instance("a")->verdict.state, STATE_DRAINING);
     assert_int_equal(instance("a")->drains & DRAIN_AUTHOR, drain_author(token));
 }
 
@@ -257,9 +257,9 @@ static void restart_ends_the_drain_of_a_static_instance_that_a_client_repeats(vo
     run("add-static " WEB_A " file=web.json");
     assert_drained_by("drain web a holder=h", "");
     assert_output("register web a 10.0.0.1 81 holder=h", "web.json");
-    assert_int_equal(instance("a")->state, STATE_DRAINING);
+    assert_int_equal(instance("a")->verdict.state, STATE_DRAINING);
     assert_output("register " WEB_A " holder=h", "ok, id a");
-    assert_int_equal(instance("a")->state, STATE_PASSING);
+    assert_int_equal(instance("a")->verdict.state, STATE_PASSING);
     assert_output("show", "permanent; file web.json");
 }
 
@@ -439,7 +439,7 @@ static void new_holder_of_a_tag_shortens_the_claims_of_agents_to_that_tag(void *
     assert_int_equal(instance("a")->spec->n_check_tags, 0);
     assert_int_equal(instance("b")->spec->n_check_tags, 1);
     assert_int_equal(instance("c")->spec->n_check_tags, 1);
-    assert_int_equal(instance("c")->state, STATE_PASSING);
+    assert_int_equal(instance("c")->verdict.state, STATE_PASSING);
     assert_int_equal(instance("d")->spec->n_check_tags, 1);
 }
 
@@ -548,8 +548,7 @@ static void first_reason_that_applies_is_given(void **state)
     for (size_t k = 0; k < ARRAY_LEN(cases); k++) {
         const struct instance i = {.service = &service,
                                    .spec = &spec,
-                                   .state = cases[k].state,
-                                   .finding = plain_verdict(cases[k].state).finding,
+                                   .verdict = plain_verdict(cases[k].state),
                                    .is_unresolved = cases[k].is_unresolved};
         assert_int_equal(instance_reason(&i, cases[k].name), cases[k].reason);
     }

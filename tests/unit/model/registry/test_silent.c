@@ -272,7 +272,7 @@ static void failing_tag_check_does_not_cast_doubt_on_the_instance(void **state)
     keep("a", 1, SOON_SILENT " check=\"http://:80/ tag=primary\"");
     run("at 7s");
     run("probe web a 0 critical");
-    assert_int_equal(instance("a")->state, STATE_PASSING);
+    assert_int_equal(instance("a")->verdict.state, STATE_PASSING);
 }
 
 static void lost_instance_does_not_count_for_its_host(void **state)
@@ -282,7 +282,7 @@ static void lost_instance_does_not_count_for_its_host(void **state)
     run("probe web a 0 critical \"connection refused\"");
     run("store failing");
     run("at 30s");
-    assert_int_equal(instance("a")->state, STATE_LOST);
+    assert_int_equal(instance("a")->verdict.state, STATE_LOST);
     assert_string_equal(hosts(), "0 of 0; h1 heard 0");
 }
 
