@@ -1,4 +1,4 @@
-"""What the tests of the agent's service files share."""
+"""Writes the service files of an agent, and observes what it registers."""
 
 import json
 import os
