@@ -17,6 +17,7 @@ The directories mirror src; clients/ tests third-party programs against the whol
 its own directory, tests/lib/python and tests/lib/fakes, but never from another test module. Python identifies these
 modules by file name, so file names must be unique across the directories."""
 
+import contextlib
 import os
 import pathlib
 import re
@@ -35,8 +36,10 @@ pytest.register_assert_rewrite("checked_service", "http_client", "saturation", "
 
 import agent_process  # noqa: E402
 import cluster as real_cluster  # noqa: E402
+import hosts  # noqa: E402
 import outcomes  # noqa: E402
 import rollcall_server  # noqa: E402
+from lone_host import LoneHost  # noqa: E402
 
 TEST_SECONDS = 400  # catches hung tests; individual waits time out in tests/lib/python/waiting.py
 
@@ -244,3 +247,26 @@ def cluster(request):
         c.clean()
     if errors:
         pytest.fail("\n".join(errors), pytrace=False)
+
+
+@pytest.fixture
+def start_network():
+    """start_network(n) returns n connected hosts, and moves the test to the first; see tests/lib/python/hosts.py."""
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    with contextlib.ExitStack() as stack:
+        def make(count):
+            network = stack.enter_context(contextlib.closing(hosts.Hosts(count)))
+            stack.enter_context(network[0])
+            return network
+
+        yield make
+
+
+@pytest.fixture
+def lone_host(tmp_path):
+    """Moves the test to an isolated host, whose files are in `tmp_path`; see tests/lib/python/lone_host.py."""
+    if reason := hosts.skip_reason():
+        pytest.skip(reason)
+    with contextlib.closing(LoneHost(str(tmp_path))) as host, host:
+        yield host

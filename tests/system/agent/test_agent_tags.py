@@ -1,13 +1,11 @@
 """A tag that the agent's check grants follows a switchover, even if the old holder's host is cut off or frozen."""
 
-import contextlib
 import signal
 import socket
 import struct
 
 import pytest
 
-import hosts
 from agent_site import listener, port_of, put
 from listing import listed
 from ports import free_port
@@ -27,31 +25,22 @@ def primaries(s):
     return sorted(s.query_records(s.name("primary", "db"), "A"))
 
 
-@pytest.fixture
-def network():
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    with contextlib.closing(hosts.Hosts(3)) as made:
-        yield made
-
-
-def test_a_host_that_reconnects_does_not_repeat_an_old_report(network, server, start_agent, tmp_path):
-    with network[0]:
-        s = server(registry=f"{network[0].address}:5380", options={"registry.insecure": "yes"})
+def test_a_host_that_reconnects_does_not_repeat_an_old_report(start_network, server, start_agent, tmp_path):
+    network = start_network(3)
+    s = server(registry=f"{network[0].address}:5380", options={"registry.insecure": "yes"})
     with network[1]:
         role = socket.create_server(("127.0.0.1", PORT))
         agent = start_agent(s, "--services", put_database(tmp_path / "db", network[1].address))
-    with network[0]:
-        wait_until(lambda: primaries(s), what="the instance is the primary")
-        network.part(0, 1)
-        agent.wait_log("event=server_failed")
-        role.close()
-        agent.wait_log("status=critical")
-        network.join(0, 1)
-        wait_until(lambda: not primaries(s), what="the demotion arrives")
-        [before] = listed(s, "db")
-        wait_until(lambda: "FIN-WAIT-1" not in network[1].run("ss", "-tan"), what="nothing is left to retransmit")
-        assert listed(s, "db")[0]["revision"] == before["revision"]
+    wait_until(lambda: primaries(s), what="the instance is the primary")
+    network.part(0, 1)
+    agent.wait_log("event=server_failed")
+    role.close()
+    agent.wait_log("status=critical")
+    network.join(0, 1)
+    wait_until(lambda: not primaries(s), what="the demotion arrives")
+    [before] = listed(s, "db")
+    wait_until(lambda: "FIN-WAIT-1" not in network[1].run("ss", "-tan"), what="nothing is left to retransmit")
+    assert listed(s, "db")[0]["revision"] == before["revision"]
 
 
 def test_a_stalled_server_drops_a_report_that_its_client_has_given_up(server):

@@ -7,7 +7,6 @@ import socket
 
 import pytest
 
-import hosts
 from agent_process import server_list
 from agent_site import put, served
 from certificates import write_secret
@@ -24,9 +23,9 @@ STALL_S = 4
 class Site:
     """Hosts 0 to 2 can be servers, and all hosts can have an instance of the service "web"."""
 
-    def __init__(self, stack, make_server, start_agent, directory):
+    def __init__(self, network, stack, make_server, start_agent, directory):
         self.stack, self.make_server, self.start_agent, self.directory = stack, make_server, start_agent, directory
-        self.hosts = stack.enter_context(contextlib.closing(hosts.Hosts(6)))
+        self.hosts = network
         self.nodes, self.addresses = [], []
 
     def start_node(self, number, **options):
@@ -74,11 +73,9 @@ class Site:
 
 
 @pytest.fixture
-def site(server, start_agent, tmp_path):
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
+def site(server, start_agent, tmp_path, start_network):
     with contextlib.ExitStack() as stack:
-        yield Site(stack, server, start_agent, tmp_path)
+        yield Site(start_network(6), stack, server, start_agent, tmp_path)
 
 
 def test_only_the_token_with_many_clients_is_told_to_slow_down(server, tmp_path):

@@ -1,6 +1,5 @@
 """`rollcall drain --self` drains what a host has registered, with its own token, and nothing else."""
 
-import contextlib
 import json
 import signal
 import subprocess
@@ -38,11 +37,8 @@ class Site:
 
 
 @pytest.fixture
-def site(server, tmp_path):
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    with contextlib.closing(hosts.Hosts(3)) as network, network[0]:
-        yield Site(network, server, tmp_path)
+def site(server, tmp_path, start_network):
+    return Site(start_network(3), server, tmp_path)
 
 
 def test_the_drain_covers_only_this_host_and_outlasts_restarts(site, start_agent, tmp_path):

@@ -4,9 +4,6 @@ import contextlib
 import socket
 import time
 
-import pytest
-
-import hosts
 from agent_site import put, wait_served
 from certificates import Authority, tls_options
 from cli_process import CliProcess
@@ -75,15 +72,8 @@ def test_a_hung_server_costs_its_share_of_the_timeout(server, tmp_path):
         sometimes(is_quick)
 
 
-@pytest.fixture
-def network():
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    with contextlib.closing(hosts.Hosts(12)) as made:
-        yield made
-
-
-def test_hosts_spread_over_the_servers_and_prefer_their_own(network, server, start_agent, tmp_path):
+def test_hosts_spread_over_the_servers_and_prefer_their_own(start_network, server, start_agent, tmp_path):
+    network = start_network(12)
     servers = []
     for host in network[:3]:
         with host:

@@ -76,11 +76,9 @@ class Site:
 
 
 @pytest.fixture
-def site(server, start_agent, tmp_path):
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    with contextlib.closing(hosts.Hosts(4)) as network, network[0], contextlib.ExitStack() as stack:
-        yield Site(network, stack, server, start_agent, tmp_path)
+def site(server, start_agent, tmp_path, start_network):
+    with contextlib.ExitStack() as stack:
+        yield Site(start_network(4), stack, server, start_agent, tmp_path)
 
 
 @pytest.mark.extended

@@ -71,12 +71,11 @@ class Host:
 
 
 @pytest.fixture
-def host(server, tmp_path):
-    network = hosts.Hosts(2)
+def host(server, tmp_path, start_network):
+    network = start_network(2)
     network[0].run("ip", "address", "add", f"{UPSTREAM}/32", "dev", "lo")
-    with network[0], Upstream(public_dns, UPSTREAM, 53):
+    with Upstream(public_dns, UPSTREAM, 53):
         yield Host(tmp_path, network, server)
-    network.close()
 
 
 def test_host_without_an_engine_has_no_finding(host):

@@ -9,7 +9,6 @@ import pytest
 
 import hosts
 from cli_process import CliProcess
-from lone_host import LoneHost
 from waiting import wait_until
 
 STABLE, CANARY = f"{hosts.NETWORK}10", f"{hosts.NETWORK}11"
@@ -27,14 +26,12 @@ BATCH = 25
 
 
 @pytest.mark.extended
-def test_canary_and_host_restart(server, tmp_path):
-    if hosts.skip_reason():
-        pytest.skip(hosts.skip_reason())
+def test_canary_and_host_restart(server, lone_host):
     responses, stopping = [], threading.Event()
 
     def send_traffic():
         while not stopping.wait(0.1):
-            responses.extend(host.output("curl", *[*REQUEST, "--next"] * (BATCH - 1), *REQUEST).splitlines())
+            responses.extend(lone_host.output("curl", *[*REQUEST, "--next"] * (BATCH - 1), *REQUEST).splitlines())
 
     def canary_requests(n):
         first = len(responses) + BATCH
@@ -48,7 +45,7 @@ def test_canary_and_host_restart(server, tmp_path):
         unit.wait_error("registered web")
         return unit
 
-    with contextlib.closing(LoneHost(str(tmp_path))) as host, host, contextlib.ExitStack() as stack:
+    with contextlib.ExitStack() as stack:
         s = server(dns="127.0.0.1:53", options={"dns.ttl": "1s"})
         start("stable", STABLE)
         traffic = stack.enter_context(ThreadPoolExecutor()).submit(send_traffic)

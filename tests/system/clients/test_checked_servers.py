@@ -11,7 +11,6 @@ import redis
 import hosts
 from guide import steps
 from listing import check, instance
-from lone_host import LoneHost
 from postgres import UNPRIVILEGED, link_programs
 from tools import Tool
 from waiting import TIMEOUT_S, wait_until
@@ -21,16 +20,6 @@ pytestmark = pytest.mark.third_party
 ADDRESS = f"{hosts.NETWORK}1"  # MariaDB never blocks 127.0.0.1.
 MISMATCH = ("critical", "the response does not match")
 MATCH = ("passing", "response received")
-
-
-@pytest.fixture
-def host(tmp_path):
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    host = LoneHost(str(tmp_path))
-    with host:
-        yield host
-    host.close()
 
 
 def register(s, document, service, id, port):
@@ -45,17 +34,18 @@ def wait_for_text(path, text):
     wait_until(lambda: text in path.read_text(), what=f"{path} has {text!r}")
 
 
-def test_mariadb_does_not_notice_a_tcp_check(host, server, tmp_path):
+def test_mariadb_does_not_notice_a_tcp_check(lone_host, server, tmp_path):
     with (tmp_path / "hosts").open("a") as names:
         names.write(f"{ADDRESS} prober\n")  # MariaDB counts errors only after a definite reverse lookup.
     (tmp_path / "data").mkdir()
     log = tmp_path / "mariadb.log"
     with log.open("wb") as output:
-        host.start("mariadbd", "--no-defaults", "--user=root", f"--datadir={tmp_path}/data", "--socket=/run/mariadb",
-                   "--skip-grant-tables", "--skip-innodb", "--default-storage-engine=MyISAM",
-                   f"--lc-messages-dir={Tool('mariadbd').program.replace('sbin/mariadbd', 'share/mysql')}",
-                   "--max-connect-errors=2",  # The default of 100 takes minutes.
-                   stdout=output, stderr=output)
+        lone_host.start("mariadbd", "--no-defaults", "--user=root", f"--datadir={tmp_path}/data",
+                        "--socket=/run/mariadb", "--skip-grant-tables", "--skip-innodb",
+                        "--default-storage-engine=MyISAM",
+                        f"--lc-messages-dir={Tool('mariadbd').program.replace('sbin/mariadbd', 'share/mysql')}",
+                        "--max-connect-errors=2",  # The default of 100 takes minutes.
+                        stdout=output, stderr=output)
     wait_for_text(log, "port: 3306")
     startup_log = log.read_text()
     s = server()
@@ -68,14 +58,14 @@ def test_mariadb_does_not_notice_a_tcp_check(host, server, tmp_path):
         assert log.read_text() == startup_log
 
 
-def test_redis_is_served_after_loading_and_the_tag_follows_its_role(host, server, tmp_path):
+def test_redis_is_served_after_loading_and_the_tag_follows_its_role(lone_host, server, tmp_path):
     program = tmp_path / "redis-server"
     program.symlink_to(Tool("redis-check-rdb").program)  # Debian's package redis-server has only this link.
     log = tmp_path / "redis.log"
 
     def start(*options):
         with log.open("wb") as output:
-            return host.start("env", program, "--dir", tmp_path, "--protected-mode", "no", *options, stdout=output)
+            return lone_host.start("env", program, "--dir", tmp_path, "--protected-mode", "no", *options, stdout=output)
 
     first = start()
     wait_for_text(log, "Ready to accept")
@@ -101,22 +91,22 @@ def test_redis_is_served_after_loading_and_the_tag_follows_its_role(host, server
     assert check(s, "cache", "role") == MATCH
 
 
-def test_postgresql_is_not_served_while_it_recovers(host, server, tmp_path):
+def test_postgresql_is_not_served_while_it_recovers(lone_host, server, tmp_path):
     programs, data, log = tmp_path / "bin", tmp_path / "data", tmp_path / "postgres.log"
     link_programs(programs)
     (tmp_path / "password").write_text("secret")
-    output = host.output("unshare", *UNPRIVILEGED, programs / "initdb", "--no-sync", "--locale=C", "-U", "postgres",
-                         "-A", "scram-sha-256", f"--pwfile={tmp_path}/password", data)
+    output = lone_host.output("unshare", *UNPRIVILEGED, programs / "initdb", "--no-sync", "--locale=C",
+                              "-U", "postgres", "-A", "scram-sha-256", f"--pwfile={tmp_path}/password", data)
     assert "Success" in output, output
     with (data / "pg_hba.conf").open("a") as rules:
         rules.write("host all all all scram-sha-256\n")
     (data / "recovery.signal").touch()
     finished = tmp_path / "finished"  # The recovery waits for this file, and then finds no further WAL.
     with log.open("wb") as output:
-        host.start("unshare", *UNPRIVILEGED, programs / "postgres", "-D", data, "-h", ADDRESS, "-k", "", "-F",
-                   "--hot_standby=off", "--dynamic_shared_memory_type=mmap",
-                   f"--restore_command=until [ -e {finished} ]; do sleep 0.05; done; exit 1",
-                   stdout=output, stderr=subprocess.STDOUT)
+        lone_host.start("unshare", *UNPRIVILEGED, programs / "postgres", "-D", data, "-h", ADDRESS, "-k", "", "-F",
+                        "--hot_standby=off", "--dynamic_shared_memory_type=mmap",
+                        f"--restore_command=until [ -e {finished} ]; do sleep 0.05; done; exit 1",
+                        stdout=output, stderr=subprocess.STDOUT)
     wait_for_text(log, "listening on")
     s = server()
     register(s, "docs/health-checks.md", "pg", "early", 5432)
@@ -128,7 +118,7 @@ def test_postgresql_is_not_served_while_it_recovers(host, server, tmp_path):
     assert s.query_records("pg.service.local") == [ADDRESS]
 
 
-def test_smtp_server_is_served_once_it_greets(host, server):
+def test_smtp_server_is_served_once_it_greets(lone_host, server):
     controller = pytest.importorskip("aiosmtpd.controller", reason="apt-get install python3-aiosmtpd")
     s = server()
     smtp = controller.Controller(object(), hostname=ADDRESS, port=587, server_hostname="mail.test")

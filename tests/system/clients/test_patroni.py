@@ -10,7 +10,6 @@ import urllib.request
 import pytest
 
 import hosts
-from lone_host import LoneHost
 from postgres import UNPRIVILEGED, link_programs
 from tools import Tool
 from waiting import TIMEOUT_S, sometimes, wait_until
@@ -67,24 +66,15 @@ class Patroni:
         return float(re.findall(r"([\d.]+) LOG:  database system is ready to accept connections", log)[-1])
 
 
-@pytest.fixture
-def host(tmp_path):
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    host = LoneHost(str(tmp_path))
-    with host:
-        yield host
-    host.close()
-
-
-def test_writes_follow_a_switchover(host, cluster, tmp_path):
-    patroni = Patroni(host, tmp_path)
+def test_writes_follow_a_switchover(lone_host, cluster, tmp_path):
+    patroni = Patroni(lone_host, tmp_path)
     c = cluster(nodes=0)
     nodes = [c.add("n1", dns="127.0.0.1:53"), c.add("n2")]  # The client's node does not own the second member.
     s = nodes[0]
 
     def sql(label, statement):
-        return host.output("psql", f"host={s.name(label, 'db')} user=postgres connect_timeout=2", "-XAtqc", statement)
+        return lone_host.output("psql", f"host={s.name(label, 'db')} user=postgres connect_timeout=2",
+                                "-XAtqc", statement)
 
     def write():
         return sql("primary", "INSERT INTO t VALUES (1) RETURNING host(inet_server_addr())").strip()

@@ -6,7 +6,6 @@ import socket
 
 import pytest
 
-import hosts
 from http_client import http_request
 from listing import pairs, transition
 from resp_client import RespClient
@@ -21,14 +20,6 @@ def listen():
     """Starts TCP backends. The backlog holds all probes of a test."""
     with contextlib.ExitStack() as stack:
         yield lambda address, port=0: stack.enter_context(socket.create_server((address, port), backlog=4096))
-
-
-@pytest.fixture
-def network():
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    with contextlib.closing(hosts.Hosts(3)) as network, network[0]:
-        yield network
 
 
 def register(node, backend, options=""):
@@ -54,7 +45,8 @@ def reject(host, address, ports, rule):
 
 
 @pytest.mark.parametrize("fault", ["drop", "unreachable", "blackhole", "prohibit", *FIREWALL_RULES])
-def test_a_peer_takes_over_what_a_node_cannot_reach(network, cluster, listen, fault):
+def test_a_peer_takes_over_what_a_node_cannot_reach(start_network, cluster, listen, fault):
+    network = start_network(3)
     c = cluster(nodes=0, hosts=[network[0]])
     for name, host in (("a", network[1]), ("b", network[0])):
         with host:

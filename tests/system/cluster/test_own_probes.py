@@ -156,16 +156,9 @@ def test_queried_services_get_the_probe_budget_first(cluster, listen):
     c.wait_answer("web", addresses_of(backends[1:]), nodes=[survivor])
 
 
-@pytest.fixture
-def network():
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    with contextlib.closing(hosts.Hosts(2)) as network, network[0]:
-        yield network
-
-
-def test_a_region_that_is_cut_off_serves_its_own_backends(network, cluster, listen):
+def test_a_region_that_is_cut_off_serves_its_own_backends(start_network, cluster, listen):
     """Host 0 is the region us and runs etcd. Host 1 is the region eu."""
+    network = start_network(2)
     options = {"region us.subnets": f"{hosts.NETWORK}1/32", "region eu.subnets": f"{hosts.NETWORK}2/32",
                "registry.insecure": "yes"}
     c = cluster(nodes=0, hosts=[network[0]], options=options)

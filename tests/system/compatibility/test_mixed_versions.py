@@ -11,7 +11,6 @@ from pathlib import Path
 import pytest
 import redis
 
-import hosts
 from certificates import Authority
 from checked_service import A, B, C, CheckedService, for_each
 from cli_process import CliProcess
@@ -43,12 +42,9 @@ def mixed(cluster, programs):
 
 
 @pytest.fixture
-def backend_host():
+def backend_host(start_network):
     """Moves the test to a host of its own, and returns a second one. Nodes do not confirm a probe of loopback."""
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    with contextlib.closing(hosts.Hosts(2)) as network, network[0]:
-        yield network[1]
+    return start_network(2)[1]
 
 
 @pytest.fixture

@@ -10,11 +10,9 @@ from pathlib import Path
 import pytest
 import redis
 
-import hosts
 import store_file
 from dns_client import DnsClient
 from listing import ids, listed
-from lone_host import LoneHost
 from ports import free_ports
 from rollcall_server import Server
 from waiting import wait_until
@@ -116,17 +114,10 @@ def test_state_that_outlasts_a_lost_store(server, samples):
     wait_until(lambda: "ttl = 7s" in rollcall(s, samples, "config", "show").stdout)
 
 
-def test_saved_upstreams(server, samples, tmp_path):
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    host = LoneHost(str(tmp_path))
-    try:
-        with host:
-            s = server(dev=False, config="", dns="127.0.0.1:53", options={"server.state_dir": samples / "state"},
-                       through=host.wrapper)
-            assert "10.77.0.53" in rollcall(s, samples, "status", "forward").stdout
-    finally:
-        host.close()
+def test_saved_upstreams(server, samples, lone_host):
+    s = server(dev=False, config="", dns="127.0.0.1:53", options={"server.state_dir": samples / "state"},
+               through=lone_host.wrapper)
+    assert "10.77.0.53" in rollcall(s, samples, "status", "forward").stdout
 
 
 def test_backup(server, samples):

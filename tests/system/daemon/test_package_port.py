@@ -1,12 +1,10 @@
 """The server's package does not enable a server that would take the DNS port from another program."""
 
-import contextlib
 import socket
 from pathlib import Path
 
 import pytest
 
-import hosts
 from source_tree import source_path
 from systemd_host import SystemdHost
 from waiting import wait_until
@@ -26,10 +24,8 @@ deb-systemd-invoke start rollcalld.service || true
 
 
 @pytest.fixture
-def host(tmp_path):
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    with contextlib.closing(hosts.Hosts(1)) as lan, SystemdHost(lan[0], tmp_path) as host, lan[0]:
+def host(tmp_path, start_network):
+    with SystemdHost(start_network(1)[0], tmp_path) as host:
         script = Path(source_path("contrib/debian/rollcall-server.postinst")).read_text()
         host.path("/root/postinst").write_text(script.replace("#DEBHELPER#", DEBHELPER))
         users = Path(source_path("contrib/systemd/rollcall.sysusers")).read_text()

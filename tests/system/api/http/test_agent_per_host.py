@@ -1,7 +1,6 @@
 """Each calling host is a Consul agent of its own. X-Forwarded-For stands for the hosts, and host 0 is the server's."""
 
 import concurrent.futures
-import contextlib
 import itertools
 import json
 import os
@@ -12,7 +11,7 @@ import consul_hosts
 import store_file
 from certificates import reload
 from consul_hosts import ADDRESSES, EXPORTER, SHARED_IDS, TTL, parsed, passing
-from hosts import Hosts, named
+from hosts import named
 from http_client import http_request
 from listing import listed
 from waiting import wait_until
@@ -145,36 +144,35 @@ def test_a_host_learns_that_it_has_lost_its_instance(server):
     assert call(1, "PUT", "agent/check/pass/service:web-80")[0] == 200
 
 
-@needs_root
 @pytest.mark.seconds(120)
-def test_containers_of_two_nodes_have_the_same_address(cluster):
+def test_containers_of_two_nodes_have_the_same_address(cluster, start_network):
     def call(n, method, path, body=None, source="172.17.0.2"):
         with network[n]:
             http_request(c[n], "GET", "/v1/catalog/services?consistent")
             headers = {"X-Forwarded-For": source}
             return parsed(*http_request(c[n], method, f"/v1/{path}", body and json.dumps(body), None, headers))
 
-    with contextlib.closing(Hosts(2)) as network, network[0]:
-        c = cluster(nodes=0, hosts=[network[0]], options={"registry.insecure": "yes"})
-        for host in network:
-            host.run("ip", "link", "add", "docker0", "up", "type", "bridge")
-            host.run("ip", "address", "add", "172.17.0.1/16", "dev", "docker0")
-            with host:
-                c.add(f"n{host.number}", registry=f"{host.address}:5380")
-        for n in 0, 1:
-            assert call(n, "GET", "agent/services")[1] == {}
-            assert call(n, "PUT", "agent/service/register", {"Name": "web", "Port": 80})[0] == 200
-        nodes = sorted((entry["Node"], entry["Address"]) for entry in call(0, "GET", "catalog/service/web")[1])
-        assert nodes == [("172.17.0.2@n0", "172.17.0.2"), ("172.17.0.2@n1", "172.17.0.2")]
-        for other in "127.0.0.1", "172.17.0.3":
-            assert call(0, "GET", "agent/services", source=other)[1] == {}
-        for _ in range(2):
-            assert call(1, "PUT", "agent/service/deregister/web")[0] == 200
-        assert list(call(0, "GET", "agent/services")[1]) == ["web"]
+    network = start_network(2)
+    c = cluster(nodes=0, hosts=[network[0]], options={"registry.insecure": "yes"})
+    for host in network:
+        host.run("ip", "link", "add", "docker0", "up", "type", "bridge")
+        host.run("ip", "address", "add", "172.17.0.1/16", "dev", "docker0")
+        with host:
+            c.add(f"n{host.number}", registry=f"{host.address}:5380")
+    for n in 0, 1:
+        assert call(n, "GET", "agent/services")[1] == {}
+        assert call(n, "PUT", "agent/service/register", {"Name": "web", "Port": 80})[0] == 200
+    nodes = sorted((entry["Node"], entry["Address"]) for entry in call(0, "GET", "catalog/service/web")[1])
+    assert nodes == [("172.17.0.2@n0", "172.17.0.2"), ("172.17.0.2@n1", "172.17.0.2")]
+    for other in "127.0.0.1", "172.17.0.3":
+        assert call(0, "GET", "agent/services", source=other)[1] == {}
+    for _ in range(2):
+        assert call(1, "PUT", "agent/service/deregister/web")[0] == 200
+    assert list(call(0, "GET", "agent/services")[1]) == ["web"]
 
-        assert call(0, "PUT", "agent/service/register", {"Name": "db"}, source="10.77.0.9")[0] == 200
-        assert list(call(1, "GET", "agent/services", source="10.77.0.9")[1]) == ["db"]
-        assert c.stop() == []
+    assert call(0, "PUT", "agent/service/register", {"Name": "db"}, source="10.77.0.9")[0] == 200
+    assert list(call(1, "GET", "agent/services", source="10.77.0.9")[1]) == ["db"]
+    assert c.stop() == []
 
 
 def test_instances_of_an_earlier_release_keep_working(server):
@@ -260,18 +258,17 @@ def test_the_node_of_an_agents_instance_is_its_host(server, start_agent, tmp_pat
     assert [check["CheckID"] for check in call(0, "GET", "health/node/app.dc2")[1]] == ["serfHealth"]
 
 
-@needs_root
-def test_an_agent_without_a_name_of_its_own_is_in_the_catalog(server, start_agent, tmp_path):
+def test_an_agent_without_a_name_of_its_own_is_in_the_catalog(server, start_agent, tmp_path, start_network):
     (tmp_path / "services.d").mkdir(mode=0o755)
     (tmp_path / "services.d/a.json").write_text(json.dumps({"service": EXPORTER}))
-    with contextlib.closing(Hosts(2)) as network, network[0]:
-        s = server(registry=f"{network[0].address}:5380", options={"server.id": "srv", "registry.insecure": "yes"})
-        call = caller(s)
-        with network[1]:
-            start_agent(s, "--address", ADDRESSES[1], through=named("localhost"))
-        wait_until(lambda: passing(call, "node-exporter") == [1])
-        assert [node["Node"] for node in call(0, "GET", "catalog/nodes")[1]] == ["srv", ADDRESSES[1]]
-        assert len(call(0, "GET", f"catalog/node/{ADDRESSES[1]}")[1]["Services"]) == 1
+    network = start_network(2)
+    s = server(registry=f"{network[0].address}:5380", options={"server.id": "srv", "registry.insecure": "yes"})
+    call = caller(s)
+    with network[1]:
+        start_agent(s, "--address", ADDRESSES[1], through=named("localhost"))
+    wait_until(lambda: passing(call, "node-exporter") == [1])
+    assert [node["Node"] for node in call(0, "GET", "catalog/nodes")[1]] == ["srv", ADDRESSES[1]]
+    assert len(call(0, "GET", f"catalog/node/{ADDRESSES[1]}")[1]["Services"]) == 1
 
 
 def test_a_token_cannot_pose_as_a_server_or_another_host(server, access):

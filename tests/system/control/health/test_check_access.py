@@ -1,6 +1,5 @@
 """A check cannot serve as a proxy, disclose its secrets or starve other checks."""
 
-import contextlib
 import itertools
 import json
 import os
@@ -10,7 +9,6 @@ import socket
 import pytest
 import redis
 
-import hosts
 import store_file
 from http_client import http_request, register
 from listing import pairs
@@ -84,48 +82,42 @@ def test_only_an_admin_probes_our_listeners(server, access, t):
 
 
 @pytest.mark.parametrize("app, admin", [(APP, ADMIN), (None, None)], ids=["tokens", "insecure"])
-def test_remote_client_cannot_probe_loopback(server, access, app, admin):
+def test_remote_client_cannot_probe_loopback(server, access, app, admin, start_network):
     options = access if app else {"registry.insecure": "yes", "http.insecure": "yes"}
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    with contextlib.closing(hosts.Hosts(2)) as (here, there):
-        with here:
-            s = server(options=options, registry=f"{here.address}:0", http=f"{here.address}:0", dns="0.0.0.0:53",
-                       config="".join(f"[service {x}]\ncheck = {x}://localhost timeout=20s\n" for x in SCHEMES))
-        with there, ScriptedTarget(there.address) as t:
-            assert probe(s, app, f"http://{t.endpoint}") == "HTTP 200"
-            assert SERVERS in rejection(s, app, f"tcp://{here.address}:53")
-            for scheme in SCHEMES:
-                assert LOOPBACK in rejection(s, app, f"{scheme}://localhost", "AUTHOR", "local:ops")
-                call(s, app, "REGISTER", scheme, there.address, 9)
-                assert LOOPBACK in output(s, service=scheme, token=app)
-                for host in "169.254.169.254", "[fd00:ec2::254]":
-                    assert "metadata" in rejection(s, admin, f"{scheme}://{host}")
-            assert LOOPBACK in probe(s, admin, f"http://{t.endpoint}/302?to=http://0x7f.1/ redirects=1")
-            assert "metadata" in probe(s, admin, f"http://{t.endpoint}/302?to=http://169.254.169.254/ redirects=1")
-            check = {"TCP": ":9", "Interval": "1h"}
-            assert register(s, "api", app, Address="127.0.0.1", Author="local:ops", Check=check) == 400
+    here, there = start_network(2)
+    s = server(options=options, registry=f"{here.address}:0", http=f"{here.address}:0", dns="0.0.0.0:53",
+               config="".join(f"[service {x}]\ncheck = {x}://localhost timeout=20s\n" for x in SCHEMES))
+    with there, ScriptedTarget(there.address) as t:
+        assert probe(s, app, f"http://{t.endpoint}") == "HTTP 200"
+        assert SERVERS in rejection(s, app, f"tcp://{here.address}:53")
+        for scheme in SCHEMES:
+            assert LOOPBACK in rejection(s, app, f"{scheme}://localhost", "AUTHOR", "local:ops")
+            call(s, app, "REGISTER", scheme, there.address, 9)
+            assert LOOPBACK in output(s, service=scheme, token=app)
+            for host in "169.254.169.254", "[fd00:ec2::254]":
+                assert "metadata" in rejection(s, admin, f"{scheme}://{host}")
+        assert LOOPBACK in probe(s, admin, f"http://{t.endpoint}/302?to=http://0x7f.1/ redirects=1")
+        assert "metadata" in probe(s, admin, f"http://{t.endpoint}/302?to=http://169.254.169.254/ redirects=1")
+        check = {"TCP": ":9", "Interval": "1h"}
+        assert register(s, "api", app, Address="127.0.0.1", Author="local:ops", Check=check) == 400
 
 
-def test_remote_client_cannot_use_the_shared_settings(server, tmp_path):
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
+def test_remote_client_cannot_use_the_shared_settings(server, tmp_path, start_network):
     settings = "[notify ops]\ntype = webhook\nurl = http://127.0.0.1:9/hunter2\n"
-    with contextlib.closing(hosts.Hosts(2)) as (here, there):
-        with here:
-            s = server(options={"registry.insecure": "yes"}, registry=f"{here.address}:5380")
-            local = ("-s", f"unix:{s.unix_path}")
-            s.cli(*local, "config", "apply", "-", stdin=settings)
-            s.cli(*local, "register", "web", "10.0.0.1", 80)
-            complete = s.cli(*local, "backup", "-").stdout
-        with there:
-            remote = ("-s", f"{here.address}:5380")
-            for verb in "apply", "diff":
-                assert "NOPERM" in s.cli(*remote, "config", verb, "-", stdin=settings, check=False).stderr
-            done = s.cli(*remote, "backup", "-", check=False)
-            assert done.returncode == 1 and done.stdout == "" and "NOPERM" in done.stderr
-            done = s.cli(*remote, "restore", "-", stdin=complete, check=False)
-            assert "1 instance is already" in done.stdout and "shared settings are not restored" in done.stderr
+    here, there = start_network(2)
+    s = server(options={"registry.insecure": "yes"}, registry=f"{here.address}:5380")
+    local = ("-s", f"unix:{s.unix_path}")
+    s.cli(*local, "config", "apply", "-", stdin=settings)
+    s.cli(*local, "register", "web", "10.0.0.1", 80)
+    complete = s.cli(*local, "backup", "-").stdout
+    with there:
+        remote = ("-s", f"{here.address}:5380")
+        for verb in "apply", "diff":
+            assert "NOPERM" in s.cli(*remote, "config", verb, "-", stdin=settings, check=False).stderr
+        done = s.cli(*remote, "backup", "-", check=False)
+        assert done.returncode == 1 and done.stdout == "" and "NOPERM" in done.stderr
+        done = s.cli(*remote, "restore", "-", stdin=complete, check=False)
+        assert "1 instance is already" in done.stdout and "shared settings are not restored" in done.stderr
 
 
 def test_allow_list(server, access, t):

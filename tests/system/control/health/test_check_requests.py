@@ -9,7 +9,6 @@ import subprocess
 
 import pytest
 
-import hosts
 from http_client import register
 from listing import check, instance, state
 from ports import free_port
@@ -289,15 +288,12 @@ def test_long_quoted_check_is_preserved(server, cluster, t):
     assert {r.body for r in t.requests} == {b'a  \\n\n"\0'}
 
 
-def test_localhost_is_the_host_of_the_instance(server, certificate):
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
+def test_localhost_is_the_host_of_the_instance(server, certificate, start_network):
+    here, there = start_network(2)
     with contextlib.ExitStack() as stack:
-        here, there = stack.enter_context(contextlib.closing(hosts.Hosts(2)))
         with there:
             remote = stack.enter_context(ScriptedTarget(there.address, 80))
             secure = stack.enter_context(ScriptedTarget(there.address, 443, certificate))
-        stack.enter_context(here)
         local = stack.enter_context(ScriptedTarget())
         s = server(options={"health.ca_file": certificate[0]})
         for host in "localhost", "LocalHost.", "127.0.0.1", "127.9.9.9", "0.0.0.0", "[::1]", "[::]":

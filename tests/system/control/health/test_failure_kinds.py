@@ -7,7 +7,6 @@ import socket
 import pytest
 import redis
 
-import hosts
 from cluster_failures import add_rule
 from listing import listed, pairs
 from scripted_target import ScriptedTarget
@@ -58,19 +57,17 @@ def test_probes_of_the_server(server, targets):
 
 @pytest.mark.extended
 @pytest.mark.parametrize("verdict, kind", [("reject", "timeout"), ("reject with tcp reset", "refused")])
-def test_only_a_reset_is_a_refusal(server, verdict, kind):
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
+def test_only_a_reset_is_a_refusal(server, verdict, kind, start_network):
     checks = ["tcp://", "tcp:// body=x", "tls://", "http://", "https://", "grpc://"]
-    with contextlib.closing(hosts.Hosts(2)) as (here, there), here:
-        add_rule(there, f"tcp dport 80 {verdict}", "input")
-        there.run("sysctl", "-w", "net.ipv4.icmp_ratelimit=0")
-        s = server()
-        for n, check in enumerate(checks):
-            s.call("REGISTER", f"s{n}", there.address, 80, "CHECK", f"{check} interval=1m")
-            assert failure(s, f"s{n}") == kind, check
-            for word in "firewall", "interval=10s":
-                assert (word in only_check(s, f"s{n}")["output"]) == (kind == "timeout"), check
+    _, there = start_network(2)
+    add_rule(there, f"tcp dport 80 {verdict}", "input")
+    there.run("sysctl", "-w", "net.ipv4.icmp_ratelimit=0")
+    s = server()
+    for n, check in enumerate(checks):
+        s.call("REGISTER", f"s{n}", there.address, 80, "CHECK", f"{check} interval=1m")
+        assert failure(s, f"s{n}") == kind, check
+        for word in "firewall", "interval=10s":
+            assert (word in only_check(s, f"s{n}")["output"]) == (kind == "timeout"), check
 
 
 @pytest.mark.parametrize("code, timeout, kind", [("echo timeout: connection refused; exit 2", "1m", "error"),

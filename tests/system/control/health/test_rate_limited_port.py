@@ -1,18 +1,15 @@
 """A port under `ufw limit`, which rejects the sixth connection from one address within 30 s."""
 
-import contextlib
 import json
 import socket
 
 import pytest
 
-import hosts
 from cluster_failures import add_rule
 from listing import listed
 from waiting import wait_until
 
-pytestmark = [pytest.mark.extended,
-              pytest.mark.skipif(hosts.skip_reason() is not None, reason=str(hosts.skip_reason()))]
+pytestmark = pytest.mark.extended
 
 # The rate and the ICMP error of ufw. Rejected attempts prolong the block here too, but it ends sooner.
 BLOCKED = "set blocked { type ipv4_addr; flags dynamic, timeout; timeout 8s; };"
@@ -21,14 +18,14 @@ LIMIT = ("tcp dport 80 ct state new limit rate over 10/minute burst 5 packets ad
 
 
 @pytest.fixture
-def backend():
+def backend(start_network):
     """Yields the address of a host whose port 80 is open and limited. The test runs on another host."""
-    with contextlib.closing(hosts.Hosts(2)) as (here, there), here:
-        add_rule(there, LIMIT, "input", BLOCKED)
-        with there:
-            listener = socket.create_server(("", 80))
-        with listener:
-            yield there.address
+    _, there = start_network(2)
+    add_rule(there, LIMIT, "input", BLOCKED)
+    with there:
+        listener = socket.create_server(("", 80))
+    with listener:
+        yield there.address
 
 
 def warnings_of_doctor(s, *name):

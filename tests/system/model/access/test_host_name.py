@@ -1,6 +1,5 @@
 """A host whose agent has instances has one name: in DNS, in reverse lookups and in Consul's catalog."""
 
-import contextlib
 import json
 import signal
 import socket
@@ -31,30 +30,28 @@ def catalog(s, token=None):
     return {n["Node"]: n["Address"] for n in json.loads(http_request(s, "GET", "/v1/catalog/nodes", None, token)[2])}
 
 
-def test_name_outlasts_deployments(server, start_agent, tmp_path):
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
+def test_name_outlasts_deployments(server, start_agent, tmp_path, start_network):
     services = tmp_path / "services.d"
     services.mkdir(mode=0o755)
     for service, port in ("exporter", 9100), ("rabbitmq", 5672):
         (services / f"{service}.json").write_text(json.dumps({"service": {"name": service, "port": port}}))
-    with contextlib.closing(hosts.Hosts(4)) as network, network[0]:
-        options = {"server.id": "srv", "registry.insecure": "yes", "dns.domain": "service.local, node.consul"}
-        s = server(registry=f"{network[0].address}:5380", options=options)
-        for n, name in (3, "app1"), (2, "app1"), (1, "srv"):
-            with network[n]:
-                start_agent(s, through=hosts.named(name))
-            wait_until(lambda n=n: network[n].address in s.query_records(s.name("peers", "rabbitmq")))
-        address, nameless = network[3].address, [network[1].address, network[2].address]
-        assert reverse(s, address) == [NAME]
+    network = start_network(4)
+    options = {"server.id": "srv", "registry.insecure": "yes", "dns.domain": "service.local, node.consul"}
+    s = server(registry=f"{network[0].address}:5380", options=options)
+    for n, name in (3, "app1"), (2, "app1"), (1, "srv"):
+        with network[n]:
+            start_agent(s, through=hosts.named(name))
+        wait_until(lambda n=n: network[n].address in s.query_records(s.name("peers", "rabbitmq")))
+    address, nameless = network[3].address, [network[1].address, network[2].address]
+    assert reverse(s, address) == [NAME]
 
-        (services / "exporter.json").unlink()
-        wait_until(lambda: s.query_records(s.name("peers", "exporter")) == [])
-        assert reverse(s, address) == [NAME]
-        assert s.query_records(NAME) == s.query_records("app1.node.consul") == [address]
-        assert s.query_records("srv.node.consul") == []
-        assert all(reverse(s, other)[0].endswith(".rabbitmq.service.local.") for other in nameless)
-        assert catalog(s)["app1"] == address and set(catalog(s)) == {"srv", "app1", *nameless}
+    (services / "exporter.json").unlink()
+    wait_until(lambda: s.query_records(s.name("peers", "exporter")) == [])
+    assert reverse(s, address) == [NAME]
+    assert s.query_records(NAME) == s.query_records("app1.node.consul") == [address]
+    assert s.query_records("srv.node.consul") == []
+    assert all(reverse(s, other)[0].endswith(".rabbitmq.service.local.") for other in nameless)
+    assert catalog(s)["app1"] == address and set(catalog(s)) == {"srv", "app1", *nameless}
 
 
 @pytest.mark.invariant

@@ -1,7 +1,6 @@
 """On a server without tokens, every user may register, but only operators administer it. Each client is a process of
 the user that the test names."""
 
-import contextlib
 import json
 import os
 import shutil
@@ -121,23 +120,23 @@ def test_user_administers_its_own_server(public_program, server, public):
     assert is_refused(cli(public, NOBODY | {"user": 65533}, s, "flush"))
 
 
-def test_member_of_the_group_needs_no_option(server, public):
+def test_member_of_the_group_needs_no_option(server, public, start_network):
     """The client finds the default Unix socket, because only that shows the user's groups."""
-    with contextlib.closing(hosts.Hosts(1)) as network, network[0]:
-        s = server(registry="127.0.0.1:5380", **WITH_GROUP)
-        os.chmod(s.directory, 0o755)
-        with_socket = ("mount -t tmpfs none /run && mkdir /run/rollcall && "
-                       f'ln -s {s.unix_path} /run/rollcall && exec "$@"')
+    start_network(1)
+    s = server(registry="127.0.0.1:5380", **WITH_GROUP)
+    os.chmod(s.directory, 0o755)
+    with_socket = ("mount -t tmpfs none /run && mkdir /run/rollcall && "
+                   f'ln -s {s.unix_path} /run/rollcall && exec "$@"')
 
-        def run(groups, *args):
-            return run_as(ROOT, "unshare", "--mount", "sh", "-c", with_socket, "sh", "setpriv", "--reuid=65534",
-                          "--regid=65534", f"--groups={groups}", public / "rollcall", *args)
+    def run(groups, *args):
+        return run_as(ROOT, "unshare", "--mount", "sh", "-c", with_socket, "sh", "setpriv", "--reuid=65534",
+                      "--regid=65534", f"--groups={groups}", public / "rollcall", *args)
 
-        s.call("REGISTER", "web", "127.0.0.1", 9)
-        backup, settings = public / "backup.json", settings_file(public, CAPTURE)
-        for args in ["config", "apply", settings], ["flush"], ["backup", backup], ["restore", backup]:
-            assert is_refused(run(4241, *args)), args
-            assert run(4242, *args).returncode == 0, args
+    s.call("REGISTER", "web", "127.0.0.1", 9)
+    backup, settings = public / "backup.json", settings_file(public, CAPTURE)
+    for args in ["config", "apply", settings], ["flush"], ["backup", backup], ["restore", backup]:
+        assert is_refused(run(4241, *args)), args
+        assert run(4242, *args).returncode == 0, args
 
 
 def test_user_id_gives_no_right_on_a_server_with_tokens(server, public, tmp_path):

@@ -1,6 +1,5 @@
 """Load balancing, observed through DNS queries. With a single worker the distribution is exact."""
 
-import contextlib
 import random
 import socket
 from collections import Counter
@@ -9,8 +8,6 @@ import dns.message
 import dns.query
 import pytest
 
-import hosts
-from lone_host import LoneHost
 from waiting import wait_until
 
 
@@ -110,27 +107,22 @@ def test_copies_of_a_query_receive_the_same_address(server, listen):
     assert list(seen.values()) == [10, 10, 10]
 
 
-def test_local_clients_stay_balanced_when_the_host_joins_a_subnet(server, tmp_path):
+def test_local_clients_stay_balanced_when_the_host_joins_a_subnet(server, tmp_path, lone_host):
     addresses = [f"172.16.0.{i}" for i in (21, 22, 23, 24)]
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    with contextlib.closing(LoneHost(str(tmp_path))) as host:
-        (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\n")
-        host.run("ip", "link", "add", "eth0", "up", "type", "veth", "peer", "name", "eth1")
-        host.run("ip", "address", "add", "fd00::20/64", "dev", "eth0")  # glibc sorts only on a host with IPv6
-        with host:
-            s = server(dns="127.0.0.1:53", options={"server.workers": 1, "dns.answer": "balanced"},
-                       through=host.wrapper)
-            for address in addresses:
-                s.call("REGISTER", "web", address, 80)
+    (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\n")
+    lone_host.run("ip", "link", "add", "eth0", "up", "type", "veth", "peer", "name", "eth1")
+    lone_host.run("ip", "address", "add", "fd00::20/64", "dev", "eth0")  # glibc sorts only on a host with IPv6
+    s = server(dns="127.0.0.1:53", options={"server.workers": 1, "dns.answer": "balanced"}, through=lone_host.wrapper)
+    for address in addresses:
+        s.call("REGISTER", "web", address, 80)
 
-        def resolve():
-            return [line.split()[0] for line in host.output("getent", "ahostsv4", s.name("web")).splitlines()]
+    def resolve():
+        return [line.split()[0] for line in lone_host.output("getent", "ahostsv4", s.name("web")).splitlines()]
 
-        assert set(resolve()) == set(addresses)
-        host.run("ip", "address", "add", "172.16.0.20/24", "dev", "eth0")
-        wait_until(lambda: set(resolve()) < set(addresses))
-        assert sorted(resolve()[0] for _ in addresses) == addresses
+    assert set(resolve()) == set(addresses)
+    lone_host.run("ip", "address", "add", "172.16.0.20/24", "dev", "eth0")
+    wait_until(lambda: set(resolve()) < set(addresses))
+    assert sorted(resolve()[0] for _ in addresses) == addresses
 
 
 def test_srv_weights_keep_their_ratio_when_divided_by_256(server):

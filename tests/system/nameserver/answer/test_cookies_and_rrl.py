@@ -12,7 +12,6 @@ import dns.message
 import dns.rcode
 import pytest
 
-import hosts
 from dns_client import DnsClient, extended_error
 from ports import free_port
 from tools import Tool
@@ -218,34 +217,30 @@ def test_local_clients_are_not_rate_limited(server):
 
 # ── remote clients ──
 
-@pytest.mark.skipif(hosts.skip_reason() is not None, reason=str(hosts.skip_reason()))
-def test_server_is_not_an_open_resolver(server):
+def test_server_is_not_an_open_resolver(server, start_network):
     """By default, a client outside the server's networks is refused for out-of-zone names. With [dns] allow it is
     refused for all names."""
-    server_host, client_host = network = hosts.Hosts(2)
+    server_host, client_host = start_network(2)
     client_host.run("ip", "address", "add", f"{REMOTE}/32", "dev", "eth0")
     server_host.run("ip", "route", "add", REMOTE, "via", client_host.address)
-    try:
-        with server_host, Upstream() as u:
-            options = {"forward.upstreams": u.address, **ONCE}
-            address = f"{server_host.address}:0"
-            servers = [server(dns=address, options=options),
-                       server(dns=address, options={**options, "dns.allow": "10.77.0.0/24"})]
+    with Upstream() as u:
+        options = {"forward.upstreams": u.address, **ONCE}
+        address = f"{server_host.address}:0"
+        servers = [server(dns=address, options=options),
+                   server(dns=address, options={**options, "dns.allow": "10.77.0.0/24"})]
+        for s in servers:
+            s.call("REGISTER", "web", "10.0.0.1", 80)
+        with client_host:
             for s in servers:
-                s.call("REGISTER", "web", "10.0.0.1", 80)
-            with client_host:
-                for s in servers:
-                    assert s.query_records("www.example.org") == [ADDRESS] and s.query_records(NAME) == ["10.0.0.1"]
-                    probe = s.dns.dig("-b", REMOTE, "www.example.org")
-                    assert "status: REFUSED" in probe and "EDE: 18 (Prohibited)" in probe \
-                        and "recursion requested but not available" in probe
-                assert "10.0.0.1" in servers[0].dns.dig("-b", REMOTE, NAME, "+short")
-                probe = servers[1].dns.dig("-b", REMOTE, NAME)
-                assert "status: REFUSED" in probe and "EDE: 18 (Prohibited)" in probe
-            assert len(u.queries) == 2
-            server_host.run("ip", "address", "add", REMOTE_ROUTER, "dev", "eth0")
-            with client_host:  # the client is now in a directly connected network
-                wait_until(lambda: ADDRESS in servers[0].dns.dig("-b", REMOTE, "www.example.org"),
-                           what="the client is treated as local")
-    finally:
-        network.close()
+                assert s.query_records("www.example.org") == [ADDRESS] and s.query_records(NAME) == ["10.0.0.1"]
+                probe = s.dns.dig("-b", REMOTE, "www.example.org")
+                assert "status: REFUSED" in probe and "EDE: 18 (Prohibited)" in probe \
+                    and "recursion requested but not available" in probe
+            assert "10.0.0.1" in servers[0].dns.dig("-b", REMOTE, NAME, "+short")
+            probe = servers[1].dns.dig("-b", REMOTE, NAME)
+            assert "status: REFUSED" in probe and "EDE: 18 (Prohibited)" in probe
+        assert len(u.queries) == 2
+        server_host.run("ip", "address", "add", REMOTE_ROUTER, "dev", "eth0")
+        with client_host:  # the client is now in a directly connected network
+            wait_until(lambda: ADDRESS in servers[0].dns.dig("-b", REMOTE, "www.example.org"),
+                       what="the client is treated as local")

@@ -10,10 +10,8 @@ import dns.flags
 import dns.rrset
 import pytest
 
-import hosts
 from cluster import Cluster
 from dns_client import DnsClient, flags
-from lone_host import LoneHost
 from upstream import ADDRESS, Upstream, drop, failed, found
 from waiting import wait_until
 
@@ -35,15 +33,10 @@ APEX = f"$TTL 300\n@ SOA ns root 1 60 60 60 60\n@ NS ns\nns A {COMPANY}\n"
 
 
 @pytest.fixture
-def host(tmp_path):
-    if reason := hosts.skip_reason():
-        pytest.skip(reason)
-    lone = LoneHost(str(tmp_path))
+def host(lone_host):
     for address in (COMPANY, PUBLIC, "fd77::53"):
-        lone.run("ip", "address", "add", address, "dev", "lo")
-    with lone:
-        yield lone
-    lone.close()
+        lone_host.run("ip", "address", "add", address, "dev", "lo")
+    return lone_host
 
 
 def start_bind(host, directory, zones):

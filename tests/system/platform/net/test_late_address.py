@@ -21,13 +21,11 @@ PORTS = (53, 5380, 8500, 8501)  # DNS, the rollcall protocol (also used between 
 
 
 @pytest.fixture
-def network():
+def network(start_network):
     """Runs the test on host 0. Host 1 is a neighbour that reaches V4 and V6 whenever host 0 has them."""
-    made = hosts.Hosts(2)
-    made[1].run("ip", "address", "add", "10.9.0.2/24", "dev", "eth0")
-    with made[0]:
-        yield made
-    made.close()
+    network = start_network(2)
+    network[1].run("ip", "address", "add", "10.9.0.2/24", "dev", "eth0")
+    return network
 
 
 def endpoint(address, port):
