@@ -1,9 +1,12 @@
-"""Writes the service files of an agent, and observes what it registers."""
+"""Writes the service files of agents, runs them on simulated hosts, and observes what they register."""
 
+import contextlib
 import json
 import os
 import socket
 
+from agent_process import server_list
+from cli_process import CliProcess
 from listing import listed, pairs
 from waiting import wait_until
 
@@ -55,3 +58,37 @@ def catch_up(s, directory, name):
     """Returns when the agent has applied everything that it has read before a new file."""
     put(directory, f"zz-{name}.json", {"name": name, "address": "127.0.0.9"})
     wait_states(s, name, "passing")
+
+
+class AgentSite(contextlib.ExitStack):
+    """Runs backends and their clients on the hosts of `network`, which are identified by their addresses.
+
+    A subclass starts the `servers`, and sets the `client_options` that they require. The clients use all servers,
+    unless a call names others. Leaving the `with` block ends the backends, and the clients other than agents."""
+
+    def __init__(self, network, start_agent, directory):
+        super().__init__()
+        self.network, self.start_agent, self.directory = network, start_agent, directory
+        self.hosts = {host.address: host for host in network}
+        self.servers, self.client_options = [], []
+
+    def listen(self, address, port):
+        with self.hosts[address]:
+            return self.enter_context(socket.create_server(("", port), backlog=4096))
+
+    def agent(self, address, *services, servers=None, options=()):
+        """Starts an agent with these service definitions."""
+        put(self.directory / address, "all.json", list(services))
+        with self.hosts[address]:
+            return self.start_agent(servers or self.servers, "--services", self.directory / address,
+                                    *self.client_options, *options)
+
+    def client(self, address, *words, servers=None):
+        """Starts `rollcall WORDS` in the background."""
+        servers = servers or self.servers
+        with self.hosts[address]:
+            return self.enter_context(CliProcess(servers[0], *self.client_options, *words,
+                                                 registry=server_list(servers)))
+
+    def keep(self, address, *words, servers=None):
+        return self.client(address, "register", "--keep", *words, servers=servers)

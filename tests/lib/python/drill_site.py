@@ -20,7 +20,7 @@ from cluster_failures import ETCD_ARGS
 from drill_judge import GROUP_WAIT_S, HANDOVER_S, Allowance, Record, is_paging
 from drill_observer import Observer, receive_alerts
 from fake_engine import FakeEngine
-from hosts import NETWORK, Namespace
+from hosts import NETWORK, Namespace, named
 from local_resolver import LocalResolver
 from source_tree import source_path
 from waiting import TIMEOUT_S, wait_until
@@ -56,7 +56,7 @@ class ApplicationHost:
         with site.credentials.tokens.open("a") as tokens:
             print(name, token.read_text(), "write=" + ",".join(s.name for s in site.services), file=tokens)
         self.client_options = site.client_options(token)
-        self.wrapper = ["unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', name]
+        self.wrapper = named(name)
         self.client = site.client
         engine_options = []
         if any(service.client == "container" for service in site.services):

@@ -1,16 +1,12 @@
 """A dead host leaves DNS long before its client counts as silent, and nothing else does. The benchmark `failover` has
 the exact times, and tests/sim/test_names.c the rules."""
 
-import contextlib
 import signal
-import socket
 
 import pytest
 
-from agent_process import server_list
-from agent_site import put, served
+from agent_site import AgentSite, served
 from certificates import write_secret
-from cli_process import CliProcess
 from cluster_failures import add_rule
 from etcd_server import Etcd
 from listing import listed, pairs
@@ -20,42 +16,41 @@ PORT = 7400
 STALL_S = 4
 
 
-class Site:
+class MultiServerSite(AgentSite):
     """Hosts 0 to 2 can be servers, and all hosts can have an instance of the service "web"."""
 
-    def __init__(self, network, stack, make_server, start_agent, directory):
-        self.stack, self.make_server, self.start_agent, self.directory = stack, make_server, start_agent, directory
-        self.hosts = network
-        self.nodes, self.addresses = [], []
+    def __init__(self, network, make_server, start_agent, directory):
+        super().__init__(network, start_agent, directory)
+        self.make_server, self.addresses = make_server, []
 
     def start_node(self, number, **options):
-        with self.hosts[number] as host:
-            self.nodes.append(self.make_server(registry=f"{host.address}:{PORT}", dns=f"{host.address}:53",
-                                               options={"registry.insecure": "yes", **options}))
+        with self.network[number] as host:
+            self.servers.append(self.make_server(registry=f"{host.address}:{PORT}", dns=f"{host.address}:53",
+                                                 options={"registry.insecure": "yes", **options}))
 
     def start_cluster(self):
-        etcd = self.stack.enter_context(Etcd(hosts=[self.hosts[5]]))
+        etcd = self.enter_context(Etcd(hosts=[self.network[5]]))
         for number in range(3):
             self.start_node(number, **{"store.type": "etcd", "etcd.endpoints": etcd.endpoints,
                                        "etcd.node": f"node{number}"})
 
     def add(self, number, client, nodes):
         """Starts a backend and its client, which is "agent", "run" or "keep". Returns the client."""
-        with self.hosts[number] as host:
-            self.stack.enter_context(socket.create_server(("", 80)))
-            self.addresses.append(host.address)
-            if client == "agent":
-                put(self.directory / host.address, "web.json", {"name": "web", "port": 80, "check": "tcp://"})
-                return self.start_agent(nodes, "--services", self.directory / host.address, "--address", host.address)
-            words = ("register", "--keep", "web", host.address, 80)
-            if client == "run":
-                words = ("run", "--service", "web", "--address", host.address, "--port", 80, "--", "sleep", 100)
-            return self.stack.enter_context(CliProcess(nodes[0], *words, registry=server_list(nodes)))
+        address = self.network[number].address
+        self.listen(address, 80)
+        self.addresses.append(address)
+        if client == "agent":
+            service = {"name": "web", "port": 80, "check": "tcp://"}
+            return self.agent(address, service, servers=nodes, options=("--address", address))
+        if client == "run":
+            return self.client(address, "run", "--service", "web", "--address", address, "--port", 80,
+                               "--", "sleep", 100, servers=nodes)
+        return self.keep(address, "web", address, 80, servers=nodes)
 
     def serves(self, *missing, nodes=None):
-        wanted = sorted(set(self.addresses) - {self.hosts[number].address for number in missing})
-        with self.hosts[5]:
-            return all(served(node, "web") == wanted for node in nodes or self.nodes)
+        wanted = sorted(set(self.addresses) - {self.network[number].address for number in missing})
+        with self.network[5]:
+            return all(served(node, "web") == wanted for node in nodes or self.servers)
 
     def settle(self):
         """Also leaves time for the first heartbeats and probes."""
@@ -63,19 +58,19 @@ class Site:
         stays(self.serves, 1)
 
     def findings(self, node):
-        with self.hosts[5]:
+        with self.network[5]:
             return {i["address"]: i["finding"] for i in listed(node, "web") if "finding" in i}
 
     def expect_suspicion(self, number, nodes=None):
-        nodes = nodes or self.nodes
+        nodes = nodes or self.servers
         wait_until(lambda: self.serves(number, nodes=nodes))
-        assert all(self.findings(node) == {self.hosts[number].address: "suspected"} for node in nodes)
+        assert all(self.findings(node) == {self.network[number].address: "suspected"} for node in nodes)
 
 
 @pytest.fixture
 def site(server, start_agent, tmp_path, start_network):
-    with contextlib.ExitStack() as stack:
-        yield Site(start_network(6), stack, server, start_agent, tmp_path)
+    with MultiServerSite(start_network(6), server, start_agent, tmp_path) as site:
+        yield site
 
 
 def test_only_the_token_with_many_clients_is_told_to_slow_down(server, tmp_path):
@@ -98,7 +93,7 @@ def test_only_the_token_with_many_clients_is_told_to_slow_down(server, tmp_path)
 @pytest.mark.extended
 def test_a_dead_host_is_suspected_and_a_stalled_process_is_not(site):
     site.start_node(0, **{"health.flap_changes": 1})
-    node, = site.nodes
+    node, = site.servers
     clients = [site.add(number, client, [node]) for number, client in enumerate(("agent", "run", "keep"), 1)]
     site.settle()
     for client in clients:
@@ -108,11 +103,11 @@ def test_a_dead_host_is_suspected_and_a_stalled_process_is_not(site):
         client.signal(signal.SIGCONT)
     stays(site.serves, 1)
     for number in 1, 2, 3:
-        site.hosts.cut(number)
+        site.network.cut(number)
         site.expect_suspicion(number)
-        site.hosts.plug(number)
+        site.network.plug(number)
         site.settle()
-    with site.hosts[5]:
+    with site.network[5]:
         assert {pairs(event)["event"] for event in node.call("EVENTS")} <= {"registered", "passing", "service_up"}
     assert "its host has just stopped answering" in node.log()
 
@@ -120,19 +115,19 @@ def test_a_dead_host_is_suspected_and_a_stalled_process_is_not(site):
 @pytest.mark.extended
 def test_a_cluster_needs_two_witnesses_and_notices_the_host_of_a_server(site):
     site.start_cluster()
-    first, second, third = site.nodes
-    site.add(0, "agent", site.nodes)
+    first, second, third = site.servers
+    site.add(0, "agent", site.servers)
     site.add(3, "agent", [second])
     site.add(4, "agent", [third])
     site.settle()
 
-    end_fault = add_rule(site.hosts[1], f"ip daddr {site.hosts[3].address} drop")
+    end_fault = add_rule(site.network[1], f"ip daddr {site.network[3].address} drop")
     stays(site.serves, STALL_S)
     end_fault()
 
-    site.hosts.cut(4)
+    site.network.cut(4)
     site.expect_suspicion(4)
-    site.hosts.plug(4)
+    site.network.plug(4)
     site.settle()
 
     first.signal(signal.SIGSTOP)
@@ -140,7 +135,7 @@ def test_a_cluster_needs_two_witnesses_and_notices_the_host_of_a_server(site):
     first.signal(signal.SIGCONT)
     site.settle()
 
-    site.hosts.cut(0)
+    site.network.cut(0)
     site.expect_suspicion(0, [second, third])
     stays(lambda: site.serves(0, nodes=[second, third]), 12)  # Another node adopts the instance meanwhile.
 
@@ -148,12 +143,12 @@ def test_a_cluster_needs_two_witnesses_and_notices_the_host_of_a_server(site):
 @pytest.mark.extended
 def test_a_rack_dies_with_the_server_that_its_agents_use(site):
     site.start_cluster()
-    first, *others = site.nodes
+    first, *others = site.servers
     for number in 3, 4:
         site.add(number, "agent", [first])
     site.add(1, "agent", others)
     site.settle()
-    site.hosts.cut(0)
-    site.hosts.cut(3)
+    site.network.cut(0)
+    site.network.cut(3)
     site.expect_suspicion(3, others)
     stays(lambda: site.serves(3, nodes=others), 7)  # Host 4 has lost only its server.

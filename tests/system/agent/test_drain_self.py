@@ -7,9 +7,8 @@ import subprocess
 import pytest
 
 import hosts
-from agent_site import put
+from agent_site import AgentSite, put
 from certificates import write_secret
-from cli_process import CliProcess
 from listing import pairs
 from resp_client import RespClient
 from waiting import stays, wait_until
@@ -19,13 +18,16 @@ CONTAINER = "172.17.0.2"  # Each host has a container with this address.
 RIGHTS = {"admin": "admin", "app": "write=web", "other": "write=db", "reader": "read=*"}
 
 
-class Site:
-    def __init__(self, network, make_server, directory):
-        self.hosts = {host.address: host for host in network.hosts}
+class ScopedTokenSite(AgentSite):
+    """A server with a token for each entry of RIGHTS. The agents and background clients have the token `app`."""
+
+    def __init__(self, network, make_server, start_agent, directory):
+        super().__init__(network, start_agent, directory)
         self.tokens = {name: write_secret(directory / name, f"{name}-secret") for name in RIGHTS}
         lines = "".join(f"{name} {name}-secret {rights}\n" for name, rights in RIGHTS.items())
         self.server = make_server(registry=f"{SERVER}:7400", options={
             "store.type": "sqlite", "access.tokens": write_secret(directory / "tokens", lines)})
+        self.servers, self.client_options = [self.server], ["--token-file", self.tokens["app"]]
 
     def cli(self, host, token, *words, **kw):
         with self.hosts[host]:
@@ -37,19 +39,17 @@ class Site:
 
 
 @pytest.fixture
-def site(server, tmp_path, start_network):
-    return Site(start_network(3), server, tmp_path)
+def site(server, start_agent, tmp_path, start_network):
+    with ScopedTokenSite(start_network(3), server, start_agent, tmp_path) as site:
+        yield site
 
 
-def test_the_drain_covers_only_this_host_and_outlasts_restarts(site, start_agent, tmp_path):
-    agents = {}
-    for host, port in ((A, 1), (B, 2)):
-        put(tmp_path / host, "web.json", {"name": "web", "address": CONTAINER, "port": port})
-        with site.hosts[host]:
-            agents[host] = start_agent(site.server, "--services", tmp_path / host, "--token-file", site.tokens["app"])
+def test_the_drain_covers_only_this_host_and_outlasts_restarts(site):
+    agents = {host: site.agent(host, {"name": "web", "address": CONTAINER, "port": port})
+              for host, port in ((A, 1), (B, 2))}
     site.cli(A, "app", "register", "web", A, 3, "--ttl", 0)
     site.cli(A, "other", "register", "db", A, 4, "--ttl", 0)
-    with site.hosts[A], CliProcess(site.server, "--token-file", site.tokens["app"], "register", "--keep", "web", A, 5):
+    with site.hosts[A], site.keep(A, "web", A, 5):
         wait_until(lambda: site.ports("web", "passing") == [1, 2, 3, 5])
         assert site.cli(A, "app", "drain", "--self").stdout == "draining, safe to stop in 5s\n"
         assert site.ports("web", "maintenance") == [1, 3, 5] and site.ports("db", "passing") == [4]

@@ -1,6 +1,5 @@
 """A working instance stays in DNS while its client cannot reach the server. The drill covers the default timing."""
 
-import contextlib
 import json
 import re
 import signal
@@ -9,7 +8,7 @@ import socket
 import pytest
 
 import hosts
-from agent_site import listener, port_of, put, served, wait_states
+from agent_site import AgentSite, listener, port_of, put, served, wait_states
 from certificates import Authority, reload, write_secret
 from cli_process import CliProcess
 from cluster_failures import add_rule
@@ -22,12 +21,11 @@ PORT = 7400
 SERVER, A, B, C = (f"{hosts.NETWORK}{n}" for n in (1, 2, 3, 4))
 
 
-class Site:
+class TlsSite(AgentSite):
     """A server with TLS and tokens, and three application hosts. The test runs on the server's host."""
 
-    def __init__(self, network, stack, make_server, start_agent, directory):
-        self.hosts = {host.address: host for host in network.hosts}
-        self.stack, self.start_agent, self.directory = stack, start_agent, directory
+    def __init__(self, network, make_server, start_agent, directory):
+        super().__init__(network, start_agent, directory)
         self.ca = Authority(directory, "ca")
         pem, key = self.issue_certificate(days=365)
         self.tokens = write_secret(directory / "tokens", "admin admin-token-123 admin\napp app-token-123 write=*\n")
@@ -35,6 +33,7 @@ class Site:
         self.server = make_server(registry=f"{SERVER}:{PORT}", options={
             "store.type": "sqlite", "registry.lease_default": f"{LEASE_S}s", "access.tokens": self.tokens,
             "registry.tls_cert": pem, "registry.tls_key": key})
+        self.servers = [self.server]
 
     def issue_certificate(self, days):
         return self.ca.issue(self.directory / "server", f"IP:{SERVER}", days)
@@ -45,19 +44,6 @@ class Site:
     def cli(self, *words):
         token = write_secret(self.directory / "admin", "admin-token-123")
         return self.server.cli("-s", self.server.unix_path, "--token-file", token, *words).stdout
-
-    def listen(self, address, port):
-        with self.hosts[address]:
-            return self.stack.enter_context(socket.create_server(("", port), backlog=4096))
-
-    def agent(self, address, *services):
-        put(self.directory / address, "all.json", list(services))
-        with self.hosts[address]:
-            return self.start_agent(self.server, "--services", self.directory / address, *self.client_options)
-
-    def keep(self, address, *words):
-        with self.hosts[address]:
-            self.stack.enter_context(CliProcess(self.server, *self.client_options, "register", "--keep", *words))
 
     def block(self, *addresses):
         """Returns the function that ends the fault."""
@@ -77,8 +63,8 @@ class Site:
 
 @pytest.fixture
 def site(server, start_agent, tmp_path, start_network):
-    with contextlib.ExitStack() as stack:
-        yield Site(start_network(4), stack, server, start_agent, tmp_path)
+    with TlsSite(start_network(4), server, start_agent, tmp_path) as site:
+        yield site
 
 
 @pytest.mark.extended
@@ -239,9 +225,7 @@ def test_the_alert_names_a_host_that_also_has_other_clients_even_after_a_restart
 def test_a_member_under_run_keeps_its_name_while_it_is_cut_off_and_listens(site):
     backend = site.listen(A, 80)
     site.keep(B, "db", B, 80)
-    with site.hosts[A]:
-        site.stack.enter_context(CliProcess(site.server, *site.client_options, "run", "--service", "db", "--port", 80,
-                                            "--address", A, "--id", "m1", "--", "sleep", 600))
+    site.client(A, "run", "--service", "db", "--port", 80, "--address", A, "--id", "m1", "--", "sleep", 600)
     wait_until(lambda: site.serves(db=[A, B]))
     site.block(A)
     stays(lambda: site.resolves("m1.db") == [A], LEASE_S + 4)
