@@ -42,7 +42,7 @@ def require_etcd():
                               "starting the etcd service)")
 
 
-class Node(servers.Rollcalld):
+class ClusterNode(servers.Rollcalld):
     """A cluster node that may run on both cores."""
 
     def __init__(self, build, number, etcd):
@@ -81,7 +81,7 @@ class Bench:
         return machine.run_json([os.path.join(self.args.build, "tests/bench/beside_etcd"), *map(str, words)])
 
     def node(self, number):
-        node = Node(self.args.build, number, self.etcd)
+        node = ClusterNode(self.args.build, number, self.etcd)
         self.nodes.append(node)
         return node
 

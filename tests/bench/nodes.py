@@ -43,7 +43,7 @@ def waited_for_cpu_s(pid):
         return int(schedstat.read().split()[1]) / 1e9
 
 
-class Node(servers.Rollcalld):
+class PerHostNode(servers.Rollcalld):
     environment = {}  # as in the systemd unit
 
     def __init__(self, build, number, etcd, directory):
@@ -169,14 +169,14 @@ class Bench:
         self.progress.plan(args.seconds + 30)
         self.etcd.start()
         for number in range(args.nodes):
-            self.nodes.append(Node(args.build, number, self.etcd, self.directory))
+            self.nodes.append(PerHostNode(args.build, number, self.etcd, self.directory))
         self.empty_mb = [peak_mb(node.pid) for node in self.nodes]
         self.measure("registering all instances", self.register)
         self.query_all()
         self.measure(f"renewing every {RENEW_S} s", self.renew)
         self.measure(f"{args.pairs} single changes", self.propagate)
         # This node loads the whole registry at once, which may need more memory than following the changes.
-        self.nodes.append(Node(args.build, args.nodes, self.etcd, self.directory))
+        self.nodes.append(PerHostNode(args.build, args.nodes, self.etcd, self.directory))
         self.measure("etcd paused, then resumed", self.outage)
         self.full_mb = [peak_mb(node.pid) for node in self.nodes]
         self.etcd_mb = [peak_mb(member.process.pid) for member in self.etcd.members]

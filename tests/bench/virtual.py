@@ -20,7 +20,7 @@ import report
 import servers
 import tools
 from failover.clients import ALL_CLIENTS, DIRECT, ClientHost, compile_java
-from failover.network import Network
+from failover.network import FailoverNetwork
 from failover.summary import with_range
 from failover.systems import HTTP, Consul, ConsulAgents, Rollcall, RollcallAgents, RollcallCluster
 from failover.trial import LEAD_S
@@ -58,7 +58,7 @@ class Trial:
     """One row, which the clients of all three names observe at the same time."""
 
     def __init__(self, row, has_consul, directory, cleanup):
-        self.row, self.network = row, Network(directory, cleanup)
+        self.row, self.network = row, FailoverNetwork(directory, cleanup)
         network = self.network
         self.ports = dict.fromkeys(network.backends, 80)
         if row.event == PORTS:

@@ -25,7 +25,7 @@ TICK_S = 0.05
 Outcome = namedtuple("Outcome", "failed lags_s lost_queries probes_per_s")
 
 
-class Network:
+class EverydayNetwork:
     """The nth instances of all services share a host, except that an instance that loses power has its own."""
 
     def __init__(self, schedules, directory, cleanup):
@@ -204,7 +204,7 @@ def run(columns, schedules, seconds, directory):
     networks, players = {}, {}
     with contextlib.ExitStack() as cleanup:
         for key, column in columns.items():
-            network = networks[key] = Network(schedules, directory / key, cleanup)
+            network = networks[key] = EverydayNetwork(schedules, directory / key, cleanup)
             system = column.start(network, cleanup)
             for port, schedule in enumerate(schedules, FIRST_PORT):
                 players[key, schedule.key, schedule.size] = Player(system, network, schedule, port)

@@ -21,7 +21,7 @@ HERE = Path(__file__).resolve().parent
 N_HOSTS = 10
 
 
-class Network:
+class FailoverNetwork:
     def __init__(self, directory, cleanup):
         """`cleanup` is the trial's ExitStack. Closing a host kills its programs."""
         self.hosts = Hosts(0)

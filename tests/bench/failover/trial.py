@@ -9,7 +9,7 @@ import machine
 import servers
 
 from .clients import CLIENTS, ClientHost
-from .network import Network
+from .network import FailoverNetwork
 from .systems import CHECKS, CONSUL_INTERVALS, HTTP, Consul, ConsulAgents, Rollcall, RollcallAgents, RollcallCluster
 from .watcher import Watcher
 
@@ -31,7 +31,7 @@ class Trial:
 
     def __init__(self, plan, event, directory, cleanup):
         self.plan, self.event, self.cleanup = plan, event, cleanup
-        self.network = Network(directory, cleanup)
+        self.network = FailoverNetwork(directory, cleanup)
         self.checks = [HTTP]
         if event in (CRASH, DEAD_HOST):
             self.checks = CHECKS

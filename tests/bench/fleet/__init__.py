@@ -20,7 +20,7 @@ from failover import verify_choices
 
 from .observer import PATIENCE_S
 from .scenarios import SCENARIOS, Trial
-from .site import PORTS, Site
+from .site import PORTS, FleetSite
 
 TITLE = "Fleet"
 DEFAULTS = {"hosts": 1000, "seconds": 35.0, "cases": tuple(SCENARIOS)}
@@ -61,7 +61,7 @@ def run(args, directory, progress):
     rows, steps = [], [("start", Trial.start), *((name, SCENARIOS[name]) for name in args.cases)]
     progress.plan(len(steps) * args.seconds)
     with contextlib.ExitStack() as cleanup:
-        trial = Trial(Site(args, Path(directory), cleanup), args.seconds)
+        trial = Trial(FleetSite(args, Path(directory), cleanup), args.seconds)
         for name, scenario in steps:
             progress.step(f"fleet: {name}", args.seconds)
             rows.append(measure(trial, name, scenario))

@@ -39,7 +39,7 @@ def etcd_environment(programs):
     return dict(re.findall(r"^Environment=(ETCD_\w+)=(\w+)$", (programs / "rollcall-cluster").read_text(), re.M))
 
 
-class Server:
+class FleetServer:
     def __init__(self, site, number):
         self.site, self.network, self.member = site, site.network[number], site.etcd.members[number]
         self.name, self.address, self.process = f"server{number}", self.network.address, None
@@ -103,7 +103,7 @@ class Server:
         return Path(self.member.directory, self.member.name, "member/snap/db").stat().st_size
 
 
-class Host:
+class FleetHost:
     def __init__(self, site, number, n_groups):
         self.site, self.number, self.process = site, number, None
         self.name, self.address = f"app{number}", f"10.78.{number // 250}.{number % 250 + 1}"
@@ -140,7 +140,7 @@ class Host:
             time.sleep(0.005)
 
 
-class Site:
+class FleetSite:
     def __init__(self, args, directory, cleanup):
         """Starts only the hosts' ports. `cleanup` is an ExitStack."""
         self.directory, self.logs = directory, Path(args.logs or directory)
@@ -158,10 +158,11 @@ class Site:
         for member in self.etcd.members:
             member.tool.env.update(etcd_environment(self.programs))
             member.log_path = self.logs / f"etcd-{member.name}.log"
-        self.servers = [Server(self, number) for number in range(N_SERVERS)]
+        self.servers = [FleetServer(self, number) for number in range(N_SERVERS)]
         for server in self.servers:
             cleanup.callback(server.power_off)
-        self.hosts = [Host(self, number, math.ceil(args.hosts / HOSTS_PER_SERVICE)) for number in range(args.hosts)]
+        n_groups = math.ceil(args.hosts / HOSTS_PER_SERVICE)
+        self.hosts = [FleetHost(self, number, n_groups) for number in range(args.hosts)]
         cleanup.callback(self.end_agents, self.hosts)
         with self.router:
             ports = machine.start([self.build / "tests/bench/target", *map(str, PORTS)],

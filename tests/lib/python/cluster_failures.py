@@ -191,7 +191,7 @@ def make_plan(rng, seconds, only=None):
     return plan, at
 
 
-class Run(cluster_faults.Cluster):
+class Run(cluster_faults.NamespaceCluster):
     def __init__(self, args):
         rng = random.Random(args.seed)
         self.plan, self.seconds = make_plan(rng, args.seconds, args.only)

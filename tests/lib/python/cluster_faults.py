@@ -36,12 +36,12 @@ TIMING = cluster_checker.Timing(cluster_judge.SESSION_S, cluster_judge.FRESHNESS
 REVISION_BITS = 7                     # low bits of a registry revision: the position within an etcd transaction
 HEALING_S = 30                        # All nodes must accept writes this soon after the last fault.
 AGREEING_S = 15                       # Time allowed for convergence. A write commits or times out within 5 s.
-TIMEOUT_S = 600                      # Startup timeout. Callers of Node.wait() apply a shorter one.
+TIMEOUT_S = 600                      # Startup timeout. Callers of NamespaceNode.wait() apply a shorter one.
 ERROR_BYTES = 3000                    # length of the log tail included in an error
 PORT = 5380
 
 
-class Node:
+class NamespaceNode:
     """A rollcalld process on a simulated host, with the attributes that cluster_clients.py requires."""
 
     def __init__(self, host, options):
@@ -130,12 +130,12 @@ class Node:
         self._set(is_down=False)
 
 
-class Cluster:
+class NamespaceCluster:
     def __init__(self, store="etcd", count=NODES, options=None, etcd_args=(), etcd_tls=None):
         self.hosts = hosts.Hosts(count + 1)
         *servers, self.backend_host = self.hosts
         self.etcd = Etcd(args=etcd_args, tls=etcd_tls, hosts=servers) if store == "etcd" else None
-        self.nodes = [Node(host, {**self.options(store, host), **(options or {})}) for host in servers]
+        self.nodes = [NamespaceNode(host, {**self.options(store, host), **(options or {})}) for host in servers]
 
     def endpoints(self, host):
         """Returns the etcd endpoints, with the member on `host` first."""
@@ -364,7 +364,7 @@ def run_schedule(args):
     count = NODES if args.store == "etcd" else 1
     plan = make_plan(rng, args.seconds, count, names)
     history = History(TIMING.freshness_s, REVISION_BITS if args.store == "etcd" else 0)
-    cluster = Cluster(args.store, count)
+    cluster = NamespaceCluster(args.store, count)
     try:
         cluster.start()
         register_steady(cluster.nodes, history)

@@ -14,7 +14,7 @@ import time
 
 import cluster_faults
 import drill_judge
-from drill_site import Site
+from drill_site import DrillSite
 from drill_steps import CLUSTER_FAULTS, FAULTS, ORDINARY, STANDALONE_FAULTS, UNEVENTFUL, standalone
 from drill_upgrade import UPGRADES, make_old_site, upgrade
 
@@ -74,10 +74,10 @@ def report(seed, plan, starts, error, record):
 
 def make_site(directory, seed, first_step):
     if first_step == standalone.__name__:
-        return Site(directory, random.Random(seed), n_servers=1)
+        return DrillSite(directory, random.Random(seed), n_servers=1)
     if first_step in UPGRADES:
         return make_old_site(directory, random.Random(seed), first_step)
-    return Site(directory, random.Random(seed))
+    return DrillSite(directory, random.Random(seed))
 
 
 def run_schedule(seed, plan, keep):

@@ -46,7 +46,7 @@ def backend_command(port, state_path):
     return [sys.executable, "-IS", source_path("tests/lib/fakes/drill_backend.py"), str(port), state_path]
 
 
-class ApplicationHost:
+class DrillHost:
     def __init__(self, site, name):
         self.name, self.network = name, Namespace()
         site.hosts.add(self.network)
@@ -168,7 +168,7 @@ class Instance:
         self.process.wait(TIMEOUT_S)
 
 
-class Site(cluster_faults.Cluster):
+class DrillSite(cluster_faults.NamespaceCluster):
     """A single server is a standalone one. `programs` is a directory with those of another release."""
 
     def __init__(self, directory, rng, n_servers=cluster_faults.NODES, programs=None, services=SERVICES):
@@ -182,7 +182,7 @@ class Site(cluster_faults.Cluster):
         for node in self.nodes if programs else ():
             node.server.use_programs(programs)
         self.client_host = self.backend_host
-        self.applications = [ApplicationHost(self, f"app{n}") for n in range(APPLICATION_HOSTS)]
+        self.applications = [DrillHost(self, f"app{n}") for n in range(APPLICATION_HOSTS)]
         self.instances = [Instance(service, host, has_tag=n == 0 and service.tag is not None) for service in services
                           for n, host in enumerate(rng.sample(self.applications, service.count))]
         endpoints = [(host.address, service.port) for host in self.applications for service in services]

@@ -1,4 +1,4 @@
-"""The steps of the drill. Each starts with a healthy Site, draws its victims from site.rng, and repairs what it broke.
+"""The steps of the drill. Each starts with a healthy site, draws its victims from site.rng, and repairs what it broke.
 
 A step that kills a backend tells the judges how long the guides let its address stay in DNS. A fault lasts longer than
 the lease and than those times, so the sleeps are the durations of faults."""

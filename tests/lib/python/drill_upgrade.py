@@ -6,7 +6,7 @@ import json
 import os
 
 from drill_observer import resolve
-from drill_site import SERVICES, Service, Site
+from drill_site import SERVICES, DrillSite, Service
 from drill_steps import deploy, redeploy, restart_agent_of
 from hosts import Namespace
 from local_resolver import look_up_with_glibc
@@ -157,6 +157,6 @@ def add_client_container(site):
 
 def make_old_site(directory, rng, step):
     programs = os.path.join(os.environ["ROLLCALL_TEST_OLD_RELEASE"], "1.2.0")
-    site = Site(directory, rng, UPGRADES[step], programs, services=(*SERVICES, SHOP))
+    site = DrillSite(directory, rng, UPGRADES[step], programs, services=(*SERVICES, SHOP))
     add_client_container(site)
     return site

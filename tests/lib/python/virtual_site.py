@@ -18,7 +18,7 @@ WEB, WEB6, DB = "198.18.0.10", "fd00:18::10", "198.18.0.20"
 SETTINGS = f"[service web]\nvirtual = {WEB}:80, [{WEB6}]:80\n[service db]\nvirtual = primary={DB}:5432\n"
 
 
-class Site:
+class VirtualAddressSite:
     """The client host has the rules, and its default route leads to the server's host, which does not forward."""
 
     def __init__(self, make_server, directory, cleanup, client=None):
@@ -129,4 +129,4 @@ def open_site(make_server, directory, client=None):
     if reason := hosts.skip_reason():
         pytest.skip(reason)
     with contextlib.ExitStack() as cleanup:
-        yield Site(make_server, directory, cleanup, client)
+        yield VirtualAddressSite(make_server, directory, cleanup, client)

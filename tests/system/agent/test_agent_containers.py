@@ -23,7 +23,7 @@ HOST = "127.0.0.1"
 every_flavor = pytest.mark.parametrize("flavor", FLAVORS)
 
 
-class Host:
+class FakeEngineHost:
     """A server, an engine, and an agent that is not started yet."""
 
     def __init__(self, server, engine, start_agent):
@@ -75,7 +75,7 @@ def flavor():
 def host(server, start_agent, flavor):
     s = server()
     with FakeEngine(s.path("engine.sock"), flavor) as engine:
-        yield Host(s, engine, start_agent)
+        yield FakeEngineHost(s, engine, start_agent)
 
 
 @every_flavor
@@ -388,7 +388,7 @@ def test_leftovers_do_not_wait_for_a_second_engine(server, tmp_path, other_engin
     del agent.command[-2:]  # --engine none
     with FakeEngine(f"{run}/docker.sock") as engine, contextlib.ExitStack() as stack:
         stack.callback(agent.stop)
-        host, web = Host(s, engine, None), engine.run("web", WEB)
+        host, web = FakeEngineHost(s, engine, None), engine.run("web", WEB)
         agent.start()
         host.wait_served(web)
         agent.kill()
@@ -561,7 +561,7 @@ def test_failed_inspection_is_reported_only_if_it_fails_again(host):
 def test_published_port_on_a_loopback_default_is_reported(server, start_agent):
     s = server(options={"registry.services_address": HOST})  # The default route must not replace this choice.
     with FakeEngine(s.path("engine.sock")) as engine:
-        host = Host(s, engine, start_agent)
+        host = FakeEngineHost(s, engine, start_agent)
         host.start_agent(address=())
         engine.run("web", WEB, published=("0.0.0.0", 8080))
         wait_until(lambda: host.served() == [(HOST, 8080)])
@@ -741,7 +741,7 @@ def test_random_events_converge(server, start_agent, flavor):
     rng = random.Random(random.random())  # ROLLCALL_SEED decides, whatever the engine's threads draw.
     s = server(registry=f"127.0.0.1:{free_port()}")
     with FakeEngine(s.path("engine.sock"), flavor) as engine:
-        host = Host(s, engine, start_agent)
+        host = FakeEngineHost(s, engine, start_agent)
         host.start_agent()
         for step in range(200):
             engine.loses_events = rng.random() < 0.2
@@ -778,7 +778,7 @@ def test_own_drain_ends_with_the_previous_release(server, start_agent, previous_
 
     s = server(programs=programs("server"))
     with FakeEngine(s.path("engine.sock"), "docker-1.52") as engine:
-        host = Host(s, engine, start_agent)
+        host = FakeEngineHost(s, engine, start_agent)
         args = (s, "--engine", engine.path, "--address", HOST)
         web = engine.run("web", WEB, stop_timeout=600)
         first = start_agent(*args, programs=programs("first agent"))

@@ -66,7 +66,7 @@ def serve(records):
     return answer
 
 
-class Site(contextlib.ExitStack):
+class ResolverSite(contextlib.ExitStack):
     """The host asks the router, which blocks some names. The rollcall server has an upstream that blocks none."""
 
     def start(self, make_server, directory):

@@ -22,7 +22,7 @@ PROGRAMS = {"docker": "usr/sbin/dockerd", "podman": "usr/bin/podman"}
 RESOLVED = {"etc/resolv.conf": "nameserver 127.0.0.53\n", "run/systemd/resolve/resolv.conf": f"nameserver {UPSTREAM}\n"}
 
 
-class Host:
+class FakeRootHost:
     """A host whose resolv.conf names its rollcalld. Its neighbour can act as a container."""
 
     def __init__(self, root, network, make_server):
@@ -75,7 +75,7 @@ def host(server, tmp_path, start_network):
     network = start_network(2)
     network[0].run("ip", "address", "add", f"{UPSTREAM}/32", "dev", "lo")
     with Upstream(public_dns, UPSTREAM, 53):
-        yield Host(tmp_path, network, server)
+        yield FakeRootHost(tmp_path, network, server)
 
 
 def test_host_without_an_engine_has_no_finding(host):

@@ -12,7 +12,7 @@ import dns.query
 import pytest
 
 from resolver_site import (BLOCKED, BRIDGE, DB_ADDRESS, DISABLE, ENABLE, HOST, INTERNAL, LAB, LAB_DNS, OPEN_DNS, PUBLIC,
-                           ROUTER, SERVER, WEB, WEB_ADDRESS, Site)
+                           ROUTER, SERVER, WEB, WEB_ADDRESS, ResolverSite)
 from source_tree import source_path
 from waiting import wait_until
 
@@ -27,7 +27,7 @@ AGAIN = "Run `sudo rollcall resolver enable` again"
 
 @pytest.fixture
 def site(server, tmp_path):
-    with Site() as site:
+    with ResolverSite() as site:
         site.start(server, tmp_path)
         yield site
 

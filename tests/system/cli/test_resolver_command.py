@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 import tools
-from resolver_site import BRIDGE, DISABLE, ENABLE, LAB_DNS, RESOLV_CONF, ROUTER, SERVER, WEB, WEB_ADDRESS, Site
+from resolver_site import BRIDGE, DISABLE, ENABLE, LAB_DNS, RESOLV_CONF, ROUTER, SERVER, WEB, WEB_ADDRESS, ResolverSite
 from source_tree import source_path
 from upstream import ADDRESS
 from waiting import wait_until
@@ -34,7 +34,7 @@ ExecStart=/usr/local/bin/nginx -e stderr -c /etc/nginx.conf
 
 @pytest.fixture
 def site(server, tmp_path):
-    with Site() as site:
+    with ResolverSite() as site:
         site.start(server, tmp_path)
         yield site
 

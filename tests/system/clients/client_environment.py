@@ -101,7 +101,7 @@ def example(name):
         return f.read()
 
 
-class Environment:
+class ClientEnvironment:
     def __init__(self, directory, make_server):
         self.directory = str(directory)
         self.host = LoneHost(self.directory)

@@ -44,7 +44,7 @@ def accepting(port):
         listener.shutdown(socket.SHUT_RDWR)
 
 
-class Site:
+class KubernetesSite:
     """Everything ends with the ExitStack `stack`."""
 
     def __init__(self, stack, directory, start_server):

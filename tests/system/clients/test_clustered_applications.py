@@ -41,7 +41,7 @@ def eventually(host, command, expected="..."):
     wait_until(lambda: host.prints(f"sleep 1; {command}", expected), deadline=PATIENCE_S, what=command)
 
 
-class Site:
+class RecipeSite:
     """A server, and application hosts with an agent each. `members` has the terminals of the live ones."""
 
     def __init__(self, network, server, directory):
@@ -105,7 +105,7 @@ def site(server, tmp_path):
         (tmp_path / "tokens").write_text(f"hosts {TOKEN} write=*\n")
         s = server(dns=f"{SERVER}:53", registry=f"{SERVER}:5380",
                    options={"registry.lease_default": None, "access.tokens": tmp_path / "tokens"})
-        with contextlib.closing(Site(network, s, tmp_path)) as result:
+        with contextlib.closing(RecipeSite(network, s, tmp_path)) as result:
             yield result
 
 

@@ -14,7 +14,7 @@ import pytest
 
 from dns_client import DnsClient
 from guide import normalize, steps
-from kubernetes_site import CONTROL_PLANE, SERVER, Site, kubeconfig
+from kubernetes_site import CONTROL_PLANE, SERVER, KubernetesSite, kubeconfig
 from waiting import stays, wait_until
 
 pytestmark = pytest.mark.interop
@@ -30,10 +30,10 @@ HTTP = {"name": "http", "port": 8080}
 @pytest.fixture(scope="module")
 def site(module_server, tmp_path_factory):
     with contextlib.ExitStack() as stack:
-        yield Site(stack, tmp_path_factory.mktemp("kubernetes"), module_server)
+        yield KubernetesSite(stack, tmp_path_factory.mktemp("kubernetes"), module_server)
 
 
-class Namespace:
+class KubernetesNamespace:
     """A namespace that is set up as the guide says, and its unit."""
 
     def __init__(self, site, name):
@@ -78,7 +78,7 @@ def namespace(site):
     created, earlier_log = [], log()
 
     def create(name=None):
-        created.append(Namespace(site, name or f"n{time.monotonic_ns()}"))
+        created.append(KubernetesNamespace(site, name or f"n{time.monotonic_ns()}"))
         return created[-1]
 
     yield create

@@ -12,7 +12,7 @@ import pytest
 
 import hosts
 from greeter import GRPC_METHOD, GRPC_PORT
-from client_environment import EXTERNAL, EXTERNAL_ADDRESS, MOUNT_NSCD, SERVICE, Environment
+from client_environment import EXTERNAL, EXTERNAL_ADDRESS, MOUNT_NSCD, SERVICE, ClientEnvironment
 from tools import Tool, find
 from waiting import wait_until
 
@@ -76,7 +76,7 @@ def site(module_server, tmp_path_factory):
     if reason := hosts.skip_reason():
         pytest.skip(reason)
     Tool("unbound")
-    site = Environment(tmp_path_factory.mktemp("legacy"), module_server)
+    site = ClientEnvironment(tmp_path_factory.mktemp("legacy"), module_server)
     site.write("Fetch.java", JAVA)
     site.write("files-alone", "hosts: files\n")  # only nscd can then resolve the name
     site.write("stub", "nameserver 127.0.0.53\n")

@@ -9,7 +9,7 @@ import pytest
 
 import hosts
 import tools
-from cluster_site import Host
+from fake_systemd_host import FakeSystemdHost
 from source_tree import source_path
 from waiting import wait_until
 
@@ -30,7 +30,7 @@ def boot():
             if name not in namespaces:
                 namespaces[name] = hosts.Namespace()
                 network.add(namespaces[name])
-            booted.append(Host(name, namespaces[name]))
+            booted.append(FakeSystemdHost(name, namespaces[name]))
         return booted[-len(names):]
 
     yield start

@@ -23,7 +23,7 @@ WEB = {"Name": "web", "ID": "web-9001", "Port": 9001}
 LOCALHOST = {"TCP": "localhost:9001", "Interval": "200ms", "Timeout": "10s"}
 
 
-class Fleet(Cluster):
+class NodePerHostCluster(Cluster):
     def __init__(self, network):
         super().__init__(nodes=0, hosts=[network[3]])
         self.network, self.backends = network, []
@@ -71,7 +71,7 @@ def fleet(request):
         pytest.skip(reason)
     network = hosts.Hosts(4)
     with network[3]:
-        f = Fleet(network)
+        f = NodePerHostCluster(network)
         request.node.rollcall_servers = f.nodes
         yield f.start()
         errors = f.stop()

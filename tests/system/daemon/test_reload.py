@@ -13,7 +13,7 @@ from waiting import TIMEOUT_S, wait_until
 ZONE = "$TTL 60\nwww A 192.0.2.1\n"
 
 
-class Site:
+class ReloadableServer:
     """A server with a configuration and a zone file that a test rewrites."""
 
     def __init__(self, server, zone=ZONE, **options):
@@ -49,7 +49,7 @@ class Site:
 
 @pytest.fixture
 def site(server):
-    return Site(server)
+    return ReloadableServer(server)
 
 
 def ttl(s, name):
@@ -99,7 +99,7 @@ def test_policies_and_ttl(site):
 
 def test_domains(server):
     """Services appear under the new domains. Zone files are matched to domains by position."""
-    site = Site(server)
+    site = ReloadableServer(server)
     s = site.s
     s.call("REGISTER", "web", "10.0.0.1", 80, "TTL", "1h")
     site.set("dns", domain="internal.example, service.local", zone_file=site.zone_path)

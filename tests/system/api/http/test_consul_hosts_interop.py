@@ -21,7 +21,7 @@ pytestmark = pytest.mark.interop
 SERVER = "10.77.0.1"
 
 
-class Site:
+class ConsulSite:
     def __init__(self, network, directory):
         self.network, self.directory, self.started = network, directory, []
 
@@ -53,7 +53,7 @@ class Site:
 @pytest.fixture
 def site(tmp_path):
     with contextlib.closing(Hosts(4)) as network, network[0]:
-        s = Site(network, tmp_path)
+        s = ConsulSite(network, tmp_path)
         yield s
         for process, log in s.started:
             process.kill()

@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.invariant, pytest.mark.extended]
 HONEST, THIEF = "127.0.0.2", "127.0.0.66"
 
 
-class Site:
+class ServerWithTokens:
     """A server with the tokens `boss` and `app`, and a file from which an agent registers the service web."""
 
     def __init__(self, s, directory):
@@ -51,7 +51,7 @@ class Site:
 
 @pytest.fixture
 def site(server, tmp_path):
-    return Site(server(options={"registry.lease_default": None}), tmp_path)
+    return ServerWithTokens(server(options={"registry.lease_default": None}), tmp_path)
 
 
 @pytest.mark.parametrize("rights", ["write=web", "admin"])
@@ -85,7 +85,7 @@ def test_agent_takes_its_instance_back(site, start_agent, rights, holder):
 
 def test_agent_takes_its_instance_back_in_a_cluster(cluster, start_agent, tmp_path):
     first, second = cluster(nodes=2).nodes
-    site = Site(first, tmp_path)
+    site = ServerWithTokens(first, tmp_path)
     wait_until(lambda: is_valid(second, site.token_file.read_text()))
     start_agent(second, "--token-file", site.token_file)
     steal_and_revoke(site, "admin", "HOLDER {holder} TTL 0")
@@ -102,7 +102,7 @@ def test_agent_undoes_a_change_that_keeps_its_address(site, start_agent):
 def test_replacing_a_secret_ends_its_leases(server, tmp_path, rights):
     options = {"registry.lease_default": "3s", "registry.lease_min": "1s", "store.type": "sqlite",
                "store.path": "{directory}/registry.db"}
-    site = Site(server(options=options), tmp_path)
+    site = ServerWithTokens(server(options=options), tmp_path)
     with socket.create_server(("0.0.0.0", 0), backlog=1000) as backend:
         port = backend.getsockname()[1]
         site.send(site.token_file.read_text(), f"REGISTER web {HONEST} {port} ID honest HOLDER h CHECK tcp://")
@@ -121,7 +121,7 @@ def test_replacing_a_secret_ends_its_leases(server, tmp_path, rights):
 def test_replacing_a_secret_ends_a_lease_of_1_1(server, tmp_path):
     options = {"registry.lease_default": "3s", "registry.lease_min": "1s", "store.type": "sqlite",
                "store.path": "{directory}/registry.db"}
-    site = Site(server(options=options), tmp_path)
+    site = ServerWithTokens(server(options=options), tmp_path)
     with socket.create_server(("0.0.0.0", 0), backlog=1000) as backend:
         port = backend.getsockname()[1]
         site.send(site.token_file.read_text(), f"REGISTER web {HONEST} {port} ID honest HOLDER h CHECK tcp://")

@@ -16,7 +16,7 @@ from waiting import wait_until
 DOMAIN = "service.local"
 
 
-class Clusters:
+class Datacenters:
     """Three single-server clusters, dc1 to dc3. Each fails over to the other two in order. General forwarding is denied
     to the test's clients."""
 
@@ -37,7 +37,7 @@ class Clusters:
 
 @pytest.fixture
 def clusters(server):
-    return Clusters(server)
+    return Datacenters(server)
 
 
 def reason(answer):
@@ -84,7 +84,7 @@ def test_remote_wildcard_does_not_answer_for_a_service_that_is_down(server, zone
     def make(dns, options):
         return server(dns=dns, files={"zone": zone}, options={**options, "dns.zone_file": "{directory}/zone"})
 
-    dc1, _, dc3 = Clusters(make).servers
+    dc1, _, dc3 = Datacenters(make).servers
     dc3.call("REGISTER", "web", "10.3.0.1", 80, "TTL", "1h")
     for service in ("web", "db"):
         dc1.call("REGISTER", service, "10.1.0.1", 80, "ID", "a", "TTL", "1h")
@@ -178,7 +178,7 @@ def test_a_service_with_a_static_txt_record_still_fails_over(server):
         return server(files={"zone": "db TXT replicaSet=rs0\n"},
                       options={**options, "dns.zone_file": "{directory}/zone"}, **kw)
 
-    dc1, _, dc3 = Clusters(make).servers
+    dc1, _, dc3 = Datacenters(make).servers
     dc3.call("REGISTER", "db", "10.3.0.1", 27017, "ID", "c")
     assert dc1.query_records("db.service.local") == ["10.3.0.1"]
     dc1.call("REGISTER", "db", "10.1.0.1", 27017, "ID", "a")
@@ -234,7 +234,7 @@ def test_nested_subdomains_do_not_bounce(server, is_named):
     def make(dns, options):
         return server(dns=dns, options=options if is_named else {**options, "http.datacenter": None})
 
-    servers = Clusters(make).servers
+    servers = Datacenters(make).servers
     servers[0].call("REGISTER", "web", "10.1.0.1", 80, "TAG", "dc1")
     for s in servers:
         for name in ("web.dc1.dc2.dc1", "web" + ".dc1.dc2" * 20, "web" + ".dc3.dc2.dc1" * 10):

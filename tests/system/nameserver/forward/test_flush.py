@@ -19,7 +19,7 @@ OLD, NEW = "203.0.113.1", "203.0.113.2"
 CLIENTS = 16 + 2 * os.cpu_count()  # Each query has its own source port, so these reach most workers.
 
 
-class Network:
+class ChangingAnswers:
     """The upstream's answers. `intranet.example` exists only after move(), and `alias.test` leads to `www.example`."""
 
     def __init__(self):
@@ -50,7 +50,7 @@ def host(tmp_path):
 
 @pytest.fixture
 def upstream(host):
-    with Upstream(Network(), UPSTREAM, 53) as u:
+    with Upstream(ChangingAnswers(), UPSTREAM, 53) as u:
         yield u
 
 

@@ -44,7 +44,7 @@ def addresses(server, name):
         return [repr(error)]
 
 
-class Laptop:
+class RoamingLaptop:
     """The host, its surroundings, and the events. The network numbered N is 10.0.N.0/24, and the resolver at
     ISP_RESOLVER answers differently in each."""
 
@@ -206,7 +206,7 @@ def test_names_resolve_after_each_event(server, tmp_path, sequence):
         pytest.skip(reason)
     if not os.path.exists("/dev/net/tun"):
         pytest.skip("/dev/net/tun is missing")
-    laptop = Laptop(tmp_path, random.Random(f"{SEED} {sequence}"))
+    laptop = RoamingLaptop(tmp_path, random.Random(f"{SEED} {sequence}"))
     try:
         laptop.start(server)
         history = [f"start (ROLLCALL_SEED={SEED})"]

@@ -30,7 +30,7 @@ sleep 1h & wait
 """
 
 
-class Host:
+class FakeSystemdHost:
     def __init__(self, name, network):
         self.name, self.network, self.address = name, network, network.address
         self.etc = re.search("^etc=(.*)", (PROGRAMS / "rollcall-cluster").read_text(), re.MULTILINE)[1]
