@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from lone_host import ENGINES
 from source_tree import source_path
 from waiting import TIMEOUT_S, wait_until
 
@@ -35,10 +36,9 @@ echo installed
 exec cat
 """
 
-# Runs in the new root, with the build directory on /mnt.
-INSTALL = r"""
+# Runs in the new root, with the build directory on /mnt. A container engine would change the resolver's checks.
+INSTALL = f"rm -f {' '.join(ENGINES)}" + r"""
 rm -rf {,/usr/local}/{etc,lib}/systemd/system{,-generators} /etc/{dhcp,resolv*,rollcall} /var/lib/kubelet "$ETC"
-rm -f {,/usr,/usr/local}/{bin,sbin}/{dockerd,podman} # The resolver's checks depend on whether the host has an engine.
 mkdir -p /etc/systemd/system/service.d /etc/dhcp/dhclient-enter-hooks.d /etc/rollcall/services.d "$ETC"
 echo 'hosts: files dns' >/etc/nsswitch.conf
 echo '127.0.0.1 localhost app' >/etc/hosts
