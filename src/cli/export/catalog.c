@@ -240,8 +240,7 @@ int catalog_parse(const struct reply *map, bool resolves_hosts, unsigned ordinal
     out->stated_id = stated_name != NULL ? attribute_text(out->spec, ATTRIBUTE_STATED_ID) : NULL;
     bool has_own_name = out->stated_id != NULL && strcmp(stated_name, STATED_NAME_OWN) == 0;
     out->target = has_own_name ? out->stated_id : out->spec->id;
-    bool is_name_taken = label_is_reserved(out->spec->id) || reply_field_is_true(map, "name_taken");
-    out->id_prefix = is_name_taken ? LABEL_ALL "." : "";
+    out->is_name_taken = reply_field_is_true(map, "name_taken");
     parse_records(reply_field_list(map, "records"), out);
     return 0;
 }

@@ -19,10 +19,10 @@
 struct catalog_instance {
     struct instance_spec *spec; /* owned; excludes checks inherited from a [service NAME] section */
     enum instance_state state;
-    bool is_served;        /* the service's name has chosen it */
-    bool is_stopping;      /* drained only by its own client, until it is registered again */
-    bool has_host;         /* Its addresses are those of a host name. */
-    const char *id_prefix; /* "all." if its name is all.ID.SERVICE, because ID.SERVICE means something else, or "" */
+    bool is_served;     /* the service's name has chosen it */
+    bool is_stopping;   /* drained only by its own client, until it is registered again */
+    bool has_host;      /* Its addresses are those of a host name. */
+    bool is_name_taken; /* A host has the name ID.SERVICE. */
     uint16_t srv_weight;
     const char *stated_id; /* NULL unless the name of that ID has the instance. Points into `spec`, as does the next. */
     const char *target;    /* the ID in its SRV target */

@@ -84,6 +84,15 @@ static void write_addresses(struct format_run *f, const char *owner, struct zone
     free(addresses);
 }
 
+/* Returns "all." if the instance is served only after that prefix, because ID.SERVICE means something else. Otherwise
+ * returns "". */
+static const char *id_prefix_of(const struct catalog_instance *i)
+{
+    if (i->is_name_taken || label_is_reserved(i->spec->id))
+        return LABEL_ALL ".";
+    return "";
+}
+
 /* Writes an SRV RRset whose targets are the instances' own names. */
 static void write_srv(struct format_run *f, const char *owner, struct zone_group g)
 {
@@ -93,7 +102,7 @@ static void write_srv(struct format_run *f, const char *owner, struct zone_group
         srv_weights_add(&all, g.members[i].instance->srv_weight);
     for (const struct zone_member *m = g.members; m < g.members + g.n; m++) {
         const char *target = m->instance->target;
-        const char *prefix = target == m->instance->stated_id ? "" : m->instance->id_prefix;
+        const char *prefix = target == m->instance->stated_id ? "" : id_prefix_of(m->instance);
         if (m->instance->ordinal == 0)
             buf_printf(f->out, "%s\tIN\tSRV\t%u %u %u %s%s.%s\n", owner, m->instance->spec->priority,
                        srv_weights_scale(&all, m->instance->srv_weight), m->port, prefix, label_fold(target, id),
@@ -361,7 +370,7 @@ static void write_instance(struct format_run *f, const struct catalog_service *s
 {
     char owner[OWNER_MAX], id[INSTANCE_ID_MAX + 1];
     const struct zone_member m = member_of(i, CATALOG_ALL_RECORDS);
-    snprintf(owner, sizeof(owner), "%s%s.%s", i->id_prefix, label_fold(i->spec->id, id), s->folded);
+    snprintf(owner, sizeof(owner), "%s%s.%s", id_prefix_of(i), label_fold(i->spec->id, id), s->folded);
     f->n_instances++;
     if (f->statics.ptr_domain != NULL) {
         if (i->spec->has_v4 && !i->has_host)
